@@ -63,16 +63,6 @@ const (
 		WHERE consumer = $1 AND aggregate = $2 AND id = $3 AND ` + limitIdleSQL + ` RETURNING id`
 )
 
-// failure is an error of the handler, or of the commit of its work. All other errors are the consumer's own.
-type failure struct {
-	err error
-	// transient is set after a deadlock, a serialization failure or a lost connection. They are worth another attempt at once.
-	transient bool
-}
-
-func (f *failure) Error() string { return f.err.Error() }
-func (f *failure) Unwrap() error { return f.err }
-
 // work handles lanes until starting ends. The event that it has begun by then is finished.
 func (s *session) work(starting, handling context.Context) error {
 	for {
@@ -134,9 +124,6 @@ func (s *session) repeat(ctx context.Context, e *Event, err error, again func() 
 		err = again()
 	}
 }
-
-// isFinal reports whether the event is parked after this attempt, which is counted from 1.
-func (f *failure) isFinal(attempt int) bool { return !f.transient || attempt >= 3 }
 
 // worthRepeating reports whether another attempt follows one that ended with err. ofHandler means that err is a transient failure.
 func worthRepeating(err error, ofHandler bool, attempt int) bool {
@@ -268,7 +255,7 @@ func (s *session) call(ctx context.Context, tx transaction, events []*Event) (er
 	e := events[0]
 	defer func() {
 		if reason := recover(); reason != nil {
-			s.log.Error("handler panicked", "event", e.ID, "events", len(events), "panic", reason, "stack", string(debug.Stack()))
+			s.log.Error("handler panicked", "event", e.ID, "events", len(events), "type", fmt.Sprintf("%T", reason), "stack", string(debug.Stack()))
 			err = fmt.Errorf("panic: %v", reason)
 		}
 	}()
@@ -288,7 +275,7 @@ func (s *session) park(ctx context.Context, e *Event, failed *failure) error {
 		return err
 	}
 	pause := s.retryDelay(1)
-	parked, err := s.parkAs(ctx, e, 1, failed, pause)
+	parked, err := s.parkAs(ctx, e, 1, failed.err, pause)
 	if parked {
 		s.reportFailure(e, 1, pause, failed)
 	}
@@ -340,9 +327,10 @@ func (s *session) retryDelay(attempts int) any {
 }
 
 // reportFailure counts and logs a failed attempt. pause is a result of retryDelay.
-func (s *session) reportFailure(e *Event, attempts int, pause any, err error) {
+func (s *session) reportFailure(e *Event, attempts int, pause any, failed *failure) {
 	s.stats.failures.Add(1)
-	log := s.log.With("event", e.ID, "aggregate", e.aggregate, "attempts", attempts, "error", err)
+	log := s.log.With("event", e.ID, "aggregate", e.aggregate, "attempts", attempts, "error", failed.Error(),
+		"hint", "the whole error is in tidegate_inbox.parked, which tidegate consumers show prints")
 	if ms, again := pause.(float64); again {
 		log.Warn("event failed; later events of its aggregate wait", "retry_in", (time.Duration(ms) * time.Millisecond).String())
 	} else {
@@ -397,7 +385,7 @@ func (s *session) release(ctx context.Context, l *lane) (more bool) {
 			ctx, cancel := context.WithTimeout(ctx, s.cfg.Timeout)
 			defer cancel()
 			var reason string
-			if reason, err = s.errorText(ctx, failed); err == nil {
+			if reason, err = s.errorText(ctx, failed.err); err == nil {
 				err = query(ctx, s.store, []any{&id}, failedSQL, s.cfg.Name, aggregate, id, attempts, reason, pause)
 			}
 			if err == nil {

@@ -140,7 +140,7 @@ func (s *sender) send(e *Event) (parked bool, err error) {
 			_, err := s.records.do(e)
 			return false, err
 		case result.Outcome == receiver.Failed:
-			return true, s.retryStatement(e, func() error { return s.park(s.handling, e, &failure{err: errors.New(result.Reason)}) })
+			return true, s.retryStatement(e, func() error { return s.park(s.handling, e, failureOf(result)) })
 		case result.Outcome == receiver.Aside, result.Outcome == receiver.Refused && s.refusalsFillMemory():
 			return true, s.retryStatement(e, func() error { return s.setAside(e, result) })
 		}
@@ -200,7 +200,7 @@ func (s *sender) refusalsFillMemory() bool {
 func (s *sender) setAside(e *Event, result receiver.Result) error {
 	var cause error
 	if result.Outcome == receiver.Aside && result.Reason != "" {
-		cause = errors.New(result.Reason)
+		cause = failureOf(result).err
 	}
 	_, err := s.parkAs(s.handling, e, 0, cause, float64(result.After.Milliseconds()))
 	return err

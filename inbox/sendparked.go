@@ -101,10 +101,10 @@ func (s *sender) nextParked(aggregate string) (id int64, key string, err error) 
 // postpone stores the result of a request that was not accepted in the row of its event. That also ends the mark of markSQL. attempts is
 // the count before the request, and only receiver.Failed raises it.
 func (s *sender) postpone(e *Event, id int64, attempts int, result receiver.Result) (err error) {
-	cause := errors.New(result.Reason)
+	failed := failureOf(result)
 	var reason any
 	if result.Outcome != receiver.Later && result.Reason != "" {
-		if reason, err = s.errorText(s.handling, cause); err != nil {
+		if reason, err = s.errorText(s.handling, failed.err); err != nil {
 			return err
 		}
 	}
@@ -118,6 +118,6 @@ func (s *sender) postpone(e *Event, id int64, attempts int, result receiver.Resu
 	if err := s.runUnderLease(e, nil, postponeSQL, e.aggregate, id, attempts, reason, pause); err != nil {
 		return err
 	}
-	s.reportFailure(e, attempts, pause, cause)
+	s.reportFailure(e, attempts, pause, failed)
 	return nil
 }

@@ -1,6 +1,7 @@
 package inbox
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -44,7 +45,7 @@ func (s *sender) showWaiting(ctx context.Context, conn Store, w receiver.Wait, s
 
 	var shown any
 	if show {
-		if w.Reason, err = s.errorText(ctx, errors.New(w.Reason)); err != nil {
+		if w.Reason, err = s.errorText(ctx, errors.New(cmp.Or(w.Quoted, w.Reason))); err != nil {
 			return err
 		}
 		shown = toJSON(w)

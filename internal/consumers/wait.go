@@ -33,7 +33,7 @@ var causes = map[string]struct{ which, advice string }{
 	receiver.Unhealthy:    {"fails its health check", "Repair the application, or correct --to or --health-path of tidegate deliver."},
 	receiver.Unauthorized: {"denies access", "Give tidegate deliver the token that the application expects, and exempt the route from CSRF protection."},
 	receiver.Redirected:   {"answers with a redirect", "Set --to of tidegate deliver to the final URL, or add a --header that the application needs. Exempt the route from any login page."},
-	receiver.Refusing:     {"refuses every event", "Look in the application's log for the cause, such as a rate limit, maintenance or a missing route."},
+	receiver.Refusing:     {"refuses every event", "Look in the application's log for the cause, such as a rate limit, maintenance, a missing route or a login page."},
 	causeDown:             {"is down", "Start or repair the application. The log of tidegate deliver says what has failed."},
 	causeUnknown:          {"takes no events", "The log of tidegate deliver says why."},
 }

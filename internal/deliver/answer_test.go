@@ -66,3 +66,32 @@ func TestAbandonedRequestLeavesItsEventUnfinished(t *testing.T) {
 		t.Errorf("got %+v, and %d places are taken", got, c.scheduler.running())
 	}
 }
+
+func TestWebPageDoesNotFinishAnEvent(t *testing.T) {
+	for want, bodies := range map[kind][]string{
+		refused: {
+			"<!doctype html><div id=root></div>", "\uFEFF\n<!-- built\ntoday -->\n<HTML lang=en>", `<?xml version="1.0"?><!DOCTYPE html PUBLIC "a">`,
+			"<script>location = '/login'</script>", "<h1>Sign in</h1><form></form>", "<br />\n<b>Deprecated</b>: a<br />\n<!doctype html>",
+		},
+		rejected: {phpException, "ok" + phpException, "\nParse error: syntax error in a.php"},
+		accepted: {
+			"", "ok", "<p>ok</p>", "<h1>OK</h1>", `<?xml version="1.0"?><header/>`, "<Response><Body>ok</Body></Response>",
+			`{"echo": "<html><br />\n<b>Fatal error</b>: a"}`, "<br />\n<b>Deprecated</b>: a<br />\nok", "stored <html>",
+		},
+	} {
+		for _, body := range bodies {
+			for _, status := range []int{http.StatusOK, http.StatusAccepted, http.StatusNonAuthoritativeInfo} {
+				a := answeringHTML(t, defaultOptions(), status, body)
+				if got := a.post(t.Context(), anyEvent); got.kind != want {
+					t.Errorf("%d %q: got %+v, want kind %d", status, body, got, want)
+				}
+				if got := a.probe(t.Context()); got.kind != accepted {
+					t.Errorf("%d %q: a probe may get a page, but got %+v", status, body, got)
+				}
+				if got := a.post(t.Context(), &receiver.Event{Body: []byte(body)}); got.kind != accepted {
+					t.Errorf("%d %q: an endpoint may repeat the payload, but got %+v", status, body, got)
+				}
+			}
+		}
+	}
+}

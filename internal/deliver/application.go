@@ -47,7 +47,6 @@ type Application struct {
 	// header is added to every request. No reason may contain one of headerSecrets.
 	header        http.Header
 	headerSecrets []string
-	pages         *pageWarner
 	metrics       *RequestMetrics
 }
 
@@ -72,7 +71,6 @@ func NewApplication(o Options) (*Application, error) {
 		a.health = url.URL{Scheme: endpoint.Scheme, Host: endpoint.Host, Path: path, RawQuery: query}
 	}
 	a.client = newClient(o)
-	a.pages = newPageWarner()
 	a.metrics = NewRequestMetrics()
 
 	if a.header, err = o.extraHeader(); err != nil {
@@ -166,17 +164,20 @@ func (a *Application) request(ctx context.Context, method string, to *url.URL, h
 	case errors.Is(err, context.DeadlineExceeded):
 		return reply{kind: broken, late: true, reason: fmt.Sprintf("%s got no answer within %s", method, timeout)}
 	default:
-		return reply{kind: broken, reason: method + " broke off: " + describe(err, secrets)}
+		return brokenOff(method, err, secrets)
 	}
 	defer response.Body.Close()
 
-	text, _ := io.ReadAll(io.LimitReader(response.Body, maxAnswer)) // the status decides
+	read, _ := io.ReadAll(io.LimitReader(response.Body, maxAnswer)) // the status and what has arrived decide
+	text := string(read)
 	r := replyTo(response.StatusCode, response.Header.Get("Retry-After"), time.Now())
 	r.mediaType, _, _ = strings.Cut(response.Header.Get("Content-Type"), ";")
+	isEcho := bytes.HasPrefix(body, read) // The payload itself may be a page.
+	if r.kind == accepted && method == http.MethodPost && !isEcho {
+		r.kind = kindOf2xx(text)
+	}
 	if r.kind != accepted {
-		r.reason = a.explain(request, response, string(text), secrets)
-	} else if method == http.MethodPost && isPage(string(text)) {
-		a.pages.add(header.Get("Nats-Msg-Id"), string(text), secrets)
+		r.reason, r.quoted = a.explain(request, response, text, secrets)
 	}
 	return r
 }

@@ -68,7 +68,7 @@ func (c *controller) blameRejection(r *request, f *failures, now time.Time) rece
 
 	c.noteHandled(r, now)
 	*f = failures{queue: retries, own: f.own + 1}
-	return receiver.Result{Outcome: receiver.Failed, Reason: r.reason}
+	return r.because(receiver.Result{Outcome: receiver.Failed}, "")
 }
 
 // blameBreak handles a request that broke off or timed out. One event that crashes the application breaks all requests of that moment,
@@ -94,7 +94,7 @@ func (c *controller) blameBreak(r *request, f *failures, now time.Time) receiver
 		return c.blameByComparison(r, f, now)
 	}
 
-	result := receiver.Result{Outcome: receiver.Aside, Reason: r.reason}
+	result := r.because(receiver.Result{Outcome: receiver.Aside}, "")
 	switch {
 	case r.downAfter():
 		result = c.blameApplication(r, now)
@@ -111,7 +111,7 @@ func (c *controller) blameBreak(r *request, f *failures, now time.Time) receiver
 	if !isOwn || f.provenBreaks <= excusedBreaks {
 		return result
 	}
-	return receiver.Result{Outcome: receiver.Failed, Reason: "the event crashes or hangs the application, which is otherwise up: " + r.reason}
+	return r.because(receiver.Result{Outcome: receiver.Failed}, "the event crashes or hangs the application, which is otherwise up: ")
 }
 
 // timedOutWhileOthersPassed reports whether a request was late while the application went on serving others.
@@ -169,7 +169,7 @@ func (c *controller) resizeAfterTimeout(r *request, now time.Time) {
 	switch {
 	case !c.scheduler.ranAlone(r):
 		c.window.halve(r.began, now)
-		c.stall.Reason = r.reason
+		c.stall.Reason, c.stall.Quoted = r.reason, r.quoted
 	case r.notDownAfter():
 		c.window.reopen()
 	}
@@ -203,13 +203,13 @@ func (c *controller) blameByComparison(r *request, f *failures, now time.Time) r
 	f.queue = max(f.queue, retries)
 	switch {
 	case r.kind == rejected:
-		result.Reason = r.reason
+		result = r.because(result, "")
 	case result.After < maxPause: // It may be the first victim of a limit.
 		result.Outcome = receiver.Later
 	case r.kind == broken:
-		result.Reason = r.reason
+		result = r.because(result, "")
 	case lasted >= failingAfter:
-		result.Reason = "the application keeps refusing this event, and has accepted others: " + r.reason
+		result = r.because(result, "the application keeps refusing this event, and has accepted others: ")
 	}
 	return result
 }

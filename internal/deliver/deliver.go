@@ -31,7 +31,6 @@ type Delivery struct {
 }
 
 // New returns a Delivery, which connects when Run is called. cfg.Logger must be set, and cfg.Workers is ignored.
-// app must serve only this Delivery, because it gets its logger.
 func New(js jetstream.JetStream, pool *pgxpool.Pool, app *Application, cfg inbox.Config) (*Delivery, error) {
 	cfg.Workers = 0
 	consumer, err := inbox.New(js, inbox.Pgx(pool, nil), cfg)
@@ -40,7 +39,6 @@ func New(js jetstream.JetStream, pool *pgxpool.Pool, app *Application, cfg inbox
 	}
 
 	log := cfg.Logger.With("consumer", cfg.Name)
-	app.pages.log = log
 	return &Delivery{Consumer: consumer, controller: newController(app, app.options), log: log, app: app}, nil
 }
 
@@ -75,7 +73,7 @@ func (d *Delivery) logWaits(ctx context.Context) {
 		lasts := w.Cause != "" && time.Since(w.Since) >= time.Second
 		switch {
 		case lasts && (w.Cause != logged.Cause || time.Since(loggedAt) > time.Minute):
-			d.log.Warn("waiting for the application", "reason", w.Reason)
+			d.log.Warn("waiting for the application", "reason", w.Reason, "hint", "tidegate consumers shows the text of an answer")
 			logged, loggedAt = w, time.Now()
 		case w.Cause == "" && logged.Cause != "":
 			d.log.Info("no longer waiting for the application")

@@ -1,10 +1,11 @@
 // Package deliver posts the events of an inbox to an application, for tidegate deliver.
 //
-// It promises that 2xx means done, that an event is never dropped, that a failing event delays only its aggregate, and that an outage
+// It promises that an event is never dropped, that a failing event delays only its aggregate, and that an outage
 // uses up no attempts. The inbox keeps the order and the state. This package decides when an event is sent, and what an answer means.
 //
 // A request is accepted (2xx), refused (401, 403, 429, 503, a redirect), broken (a lost connection, 502, a timeout, 504), or rejected
-// (any other status, such as 400 or 500). The code calls a timeout or 504 late. After a failure, the event has one of three fates:
+// (any other status, such as 400 or 500). The code calls a timeout or 504 late. An event whose 2xx has a web page is refused, and one
+// whose 2xx has a fatal error of PHP is rejected. After a failure, the event has one of three fates:
 //
 //   - It waits, and is sent again. If all events do, the log, /status and a metric say that they wait for the application.
 //   - It is reported as failing: it is stored in the inbox's table with a reason, and is sent again.

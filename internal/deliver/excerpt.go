@@ -1,6 +1,7 @@
 package deliver
 
 import (
+	"math"
 	"slices"
 	"strings"
 
@@ -22,5 +23,6 @@ func excerpt(text string, secrets []string) string {
 
 // shortLine returns the beginning of a text as one line of printable characters.
 func shortLine(text string) string {
-	return short.Line(strings.Join(strings.Fields(text), " "), maxExcerpt)
+	printable := short.Line(text, math.MaxInt)
+	return short.Text(strings.Join(strings.Fields(printable), " "), maxExcerpt)
 }

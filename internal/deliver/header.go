@@ -23,11 +23,13 @@ func requestHeader(e *receiver.Event) http.Header {
 		case strings.HasPrefix(lower, "nats-"): // instructions to the server
 		case lower == "ce-datacontenttype": // the HTTP binding of CloudEvents has only Content-Type
 			if header.Get("Content-Type") == "" {
-				header.Set("Content-Type", encodeValue(values[0]))
+				header.Set("Content-Type", encodeMediaType(values[0]))
 			}
 		case strings.HasPrefix(lower, "ce-"):
 			header.Set(field, percentEncode(values[len(values)-1], keptInCloudEvent))
-		case strings.HasPrefix(lower, "tidegate-"), lower == "content-type", lower == "traceparent", lower == "tracestate":
+		case lower == "content-type":
+			header.Set(field, encodeMediaType(values[len(values)-1]))
+		case strings.HasPrefix(lower, "tidegate-"), lower == "traceparent", lower == "tracestate":
 			header.Set(field, encodeValue(values[len(values)-1]))
 		default:
 			if header.Values("Event-Header-"+field) != nil { // another name differs only in case
@@ -88,7 +90,11 @@ func encodeValue(value string) string {
 	return value
 }
 
-func keptInValue(b byte) bool { return b >= ' ' && b <= '~' && b != '%' }
+// encodeMediaType is encodeValue, but keeps the plus of application/geo+json. Frameworks read that header without decoding it.
+func encodeMediaType(value string) string { return strings.ReplaceAll(encodeValue(value), "%2B", "+") }
+
+// keptInValue excludes the plus, which a decoder for forms would read as a space.
+func keptInValue(b byte) bool { return b >= ' ' && b <= '~' && b != '%' && b != '+' }
 
 func keptInCloudEvent(b byte) bool { return keptInValue(b) && b != ' ' && b != '"' }
 

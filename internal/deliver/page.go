@@ -18,9 +18,40 @@ var (
 	ignitionComment = regexp.MustCompile(`^\s*([\w\\]+: .*) in file `)
 )
 
-// isPage reports whether an answer is a whole web page, or has a fatal error of PHP. Content-Type cannot tell: many frameworks
-// call every text HTML.
-func isPage(text string) bool { return beginsDocument(firstToken(text)) || phpError(text) != nil }
+// kindOf2xx returns what the body of a 2xx answer shows about its event. A fatal error of PHP is that of a script, like 500. Any other web page
+// comes from a login or a catch-all route, like a redirect. Content-Type cannot tell: many frameworks call every text HTML.
+func kindOf2xx(text string) kind {
+	switch {
+	case phpError(text) != nil:
+		return rejected
+	case isPage(text):
+		return refused
+	}
+	return accepted
+}
+
+// isPage reports whether an answer is meant for a browser. A fragment such as <p>ok</p> is not, unless a document, a form or a script follows.
+func isPage(text string) bool {
+	first := firstToken(text)
+	if beginsDocument(first) {
+		return true
+	}
+	if !beginsFragment(first) && !needsBrowser(first) {
+		return false
+	}
+
+	tokens := html.NewTokenizer(strings.NewReader(text))
+	for tokens.Next() != html.ErrorToken {
+		if t := tokens.Token(); beginsDocument(t) || needsBrowser(t) {
+			return true
+		}
+	}
+	return false
+}
+
+func needsBrowser(t html.Token) bool {
+	return opens(t, atom.Form, atom.Script, atom.Noscript, atom.Iframe)
+}
 
 // firstToken returns the first token of an answer that is neither a comment nor white space.
 func firstToken(text string) html.Token {

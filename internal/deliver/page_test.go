@@ -46,7 +46,7 @@ func TestReasonNamesTheExceptionOfAnErrorPage(t *testing.T) {
 		"endless style": {"<html>Sorry<style>" + strings.Repeat("a", maxAnswer), "Sorry"},
 	} {
 		a := answeringHTML(t, defaultOptions(), http.StatusInternalServerError, c.page)
-		if got := a.post(t.Context(), anyEvent).reason; got != "POST got 500 Internal Server Error: "+c.want {
+		if got := a.post(t.Context(), anyEvent).quoted; got != "POST got 500 Internal Server Error: "+c.want {
 			t.Errorf("%s: the reason is %q, want %q after the status", name, got, c.want)
 		}
 	}

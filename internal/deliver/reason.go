@@ -3,27 +3,45 @@ package deliver
 import (
 	"errors"
 	"fmt"
+	"io"
+	"net"
 	"net/http"
 	"net/url"
 	"strings"
 )
 
-// explain returns the reason for an answer: its status, what an operator can do, and the gist of its body.
-func (a *Application) explain(request *http.Request, response *http.Response, body string, secrets []string) string {
+// explain returns the reason for an answer: its status, and what an operator can do. quoted also has the gist of its body, or its Location.
+func (a *Application) explain(request *http.Request, response *http.Response, body string, secrets []string) (reason, quoted string) {
 	code := response.StatusCode
 	status := strings.TrimSpace(fmt.Sprint(code, " ", http.StatusText(code)))
-	reason := request.Method + " got " + status
+	got := request.Method + " got " + status
 
 	if code/100 == 3 { // The body would repeat the Location with its query.
-		return reason + a.explainRedirect(request, response.Header.Get("Location"), secrets)
+		target, advice := a.explainRedirect(request, response.Header.Get("Location"), secrets)
+		return got + advice, got + target + advice
 	}
-	return reason + a.advice(code, body) + afterColon(excerpt(body, secrets), status)
+	reason = got + a.advice(code, body)
+	return reason, reason + afterColon(excerpt(body, secrets), status)
+}
+
+// brokenOff returns the reply to a request that has got no valid answer. Any error but one of the connection may quote what has arrived.
+func brokenOff(method string, err error, secrets []string) reply {
+	r := reply{kind: broken, reason: method + " broke off"}
+	r.quoted = r.reason + ": " + describe(err, secrets)
+
+	_, ofNetwork := errors.AsType[*net.OpError](err)
+	if ofNetwork || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
+		r.reason = r.quoted
+	}
+	return r
 }
 
 // advice returns what an operator can do about an answer, in parentheses, or "".
 func (a *Application) advice(status int, body string) string {
 	denied := status == http.StatusForbidden || status == http.StatusUnauthorized
 	switch {
+	case status/100 == 2:
+		return " with a web page (check --to, exempt the route from any login, and let it answer 204)"
 	case status == http.StatusForbidden && strings.Contains(strings.ToUpper(body), "CSRF"):
 		return " (exempt this route from CSRF protection)"
 	case denied && len(a.header) > 0:
@@ -34,18 +52,16 @@ func (a *Application) advice(status int, body string) string {
 	return ""
 }
 
-// explainRedirect returns where a redirect leads, and what an operator can do.
-func (a *Application) explainRedirect(request *http.Request, location string, secrets []string) string {
-	advice := "correct --to"
-	target, err := request.URL.Parse(location)
-	if location == "" || err != nil {
-		return " (no redirect is followed: " + advice + ")"
+// explainRedirect returns two parts of a reason: where a redirect leads, and what an operator can do.
+func (a *Application) explainRedirect(request *http.Request, location string, secrets []string) (to, advice string) {
+	step := "correct --to"
+	if target, err := request.URL.Parse(location); location != "" && err == nil {
+		to = " to " + a.showLocation(target, secrets)
+		if demandsHTTPS(request, target) {
+			step = "add --header 'X-Forwarded-Proto: https', or " + step
+		}
 	}
-
-	if demandsHTTPS(request, target) {
-		advice = "add --header 'X-Forwarded-Proto: https', or " + advice
-	}
-	return " to " + a.showLocation(target, secrets) + " (no redirect is followed: " + advice + ")"
+	return to, " (no redirect is followed: " + step + ")"
 }
 
 // demandsHTTPS reports whether a request that does not claim to be https is redirected to https on the same host.

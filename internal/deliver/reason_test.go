@@ -1,7 +1,10 @@
 package deliver
 
 import (
+	"io"
 	"net/http"
+	"net/http/httptest"
+	"strings"
 	"testing"
 )
 
@@ -22,7 +25,7 @@ func TestReasonHasNoValueOfAHeader(t *testing.T) {
 		"see https://app.example":                   "see https://app.example",
 	} {
 		a := answeringHTML(t, o, http.StatusBadRequest, body)
-		if got := a.post(t.Context(), anyEvent).reason; got != "POST got 400 Bad Request: "+want {
+		if got := a.post(t.Context(), anyEvent).quoted; got != "POST got 400 Bad Request: "+want {
 			t.Errorf("%q becomes %q, want %q", body, got, want)
 		}
 	}
@@ -53,8 +56,35 @@ func TestRedirectShowsWhereItLeads(t *testing.T) {
 			w.WriteHeader(http.StatusFound)
 			_, _ = w.Write([]byte("Redirecting to " + c.location))
 		})
-		if got := a.post(t.Context(), anyEvent).reason; got != "POST got 302 Found to "+c.want {
+		if got := a.post(t.Context(), anyEvent).quoted; got != "POST got 302 Found to "+c.want {
 			t.Errorf("%s: the reason is %q, want %q", c.location, got, c.want)
+		}
+	}
+}
+
+func TestOnlyTheQuotedReasonHasTheTextOfAnAnswer(t *testing.T) {
+	const private = "ada@example.org"
+	for name, answer := range map[string]string{
+		"a rejection":    "HTTP/1.1 422 No\r\n\r\n" + private,
+		"a refusal":      "HTTP/1.1 503 " + private + "\r\n\r\n" + private,
+		"a page":         "HTTP/1.1 200 OK\r\n\r\n<title>" + private,
+		"a redirect":     "HTTP/1.1 303 See\r\nLocation: /users/" + private + "\r\n\r\n",
+		"no status line": private + "\r\n",
+		"a bad header":   "HTTP/1.1 200 OK\r\n" + private + "\r\n\r\n",
+	} {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			if conn, _, err := http.NewResponseController(w).Hijack(); err == nil {
+				_, _ = io.WriteString(conn, answer)
+				conn.Close()
+			}
+		}))
+		o := defaultOptions()
+		o.URL = server.URL
+		got := mustApplication(t, o).post(t.Context(), anyEvent)
+		server.Close()
+
+		if got.reason == "" || strings.Contains(got.reason, private) || !strings.Contains(got.quoted, private) {
+			t.Errorf("%s: the reason is %q, and quoted %q", name, got.reason, got.quoted)
 		}
 	}
 }

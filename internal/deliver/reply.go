@@ -1,6 +1,7 @@
 package deliver
 
 import (
+	"cmp"
 	"net/http"
 	"strconv"
 	"time"
@@ -17,7 +18,7 @@ const (
 	accepted
 	// rejected is an answer about the event, such as 400 or 500. An application that is down may give it too.
 	rejected
-	// refused is an answer that says nothing about the event, such as 429 or 503.
+	// refused is an answer that says nothing about the event, such as 429, 503 or a login page.
 	refused
 	// broken is a request that broke off or was late, or a proxy's report of that. The cause may be any request of that moment.
 	broken
@@ -35,8 +36,10 @@ type reply struct {
 	mediaType string
 	// late is set if the request has timed out.
 	late bool
-	// reason holds no secret.
-	reason     string
+	// reason holds no secret, and no text of the answer. So it may be logged and served.
+	reason string
+	// quoted is the reason with the gist of the answer, which may repeat a payload. It is empty without an answer.
+	quoted     string
 	retryAfter time.Duration
 }
 
@@ -88,17 +91,24 @@ func (r reply) isLike(other reply) bool {
 	return r.status == other.status && r.mediaType == other.mediaType
 }
 
+// because returns a result with the reason of this reply, after a prefix.
+func (r reply) because(result receiver.Result, prefix string) receiver.Result {
+	result.Reason = prefix + r.reason
+	result.Quoted = prefix + cmp.Or(r.quoted, r.reason)
+	return result
+}
+
 // asOutage returns the wait that begins with a failed probe, or with a request that had no connection.
 func (r reply) asOutage(now time.Time) receiver.Wait {
 	if r.status == 0 {
-		return receiver.Wait{Cause: receiver.Unreachable, Reason: r.reason, Since: now}
+		return receiver.Wait{Cause: receiver.Unreachable, Reason: r.reason, Quoted: r.quoted, Since: now}
 	}
-	return receiver.Wait{Cause: receiver.Unhealthy, Reason: r.reason, Since: now}
+	return receiver.Wait{Cause: receiver.Unhealthy, Reason: r.reason, Quoted: r.quoted, Since: now}
 }
 
 // asRefusal returns the wait of events that all get this reply.
 func (r reply) asRefusal(since time.Time) receiver.Wait {
-	w := receiver.Wait{Cause: receiver.Refusing, Reason: r.reason, Since: since}
+	w := receiver.Wait{Cause: receiver.Refusing, Reason: r.reason, Quoted: r.quoted, Since: since}
 	switch {
 	case r.status == http.StatusUnauthorized, r.status == http.StatusForbidden:
 		w.Cause = receiver.Unauthorized

@@ -86,3 +86,24 @@ func FuzzExcerpt(f *testing.F) {
 		}
 	})
 }
+
+func TestPlusSurvivesEveryDecoderAndStaysInTheContentType(t *testing.T) {
+	const value, mediaType = "+49 1%2B", "application/geo+json"
+	for _, typeHeader := range []string{"Content-Type", "ce-datacontenttype"} {
+		header := requestHeader(&receiver.Event{ID: value, Subject: value, Header: map[string][]string{
+			"Tidegate-Aggregate-Id": {value}, "ce-subject": {value}, "phone": {value}, typeHeader: {mediaType},
+		}})
+		if got := header.Get("Content-Type"); got != mediaType {
+			t.Errorf("%s arrives as %q", typeHeader, got)
+		}
+
+		header.Del("Content-Type")
+		for name := range header {
+			for _, decode := range []func(string) (string, error){url.PathUnescape, url.QueryUnescape} {
+				if got, err := decode(header.Get(name)); got != value || err != nil {
+					t.Errorf("%s is decoded as %q (%v)", name, got, err)
+				}
+			}
+		}
+	}
+}

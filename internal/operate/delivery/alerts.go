@@ -19,8 +19,6 @@ const (
 	checkEvery = 5 * time.Second
 	// waitAlertsAfter is that of TidegateConsumerWaiting.
 	waitAlertsAfter = 5 * time.Minute
-	// pageAlertsFor is how long an event that was accepted with a web page is reported.
-	pageAlertsFor = time.Hour
 )
 
 // ownState is what an instance knows about itself.
@@ -33,8 +31,6 @@ type ownState struct {
 	notes    inboxnote.Notes
 	// full means that failed events fill the table.
 	full bool
-	// lastPage is when an event was last accepted with a web page.
-	lastPage time.Time
 }
 
 // watch passes the state of this instance to its alerter, until ctx ends.
@@ -47,7 +43,6 @@ func (r *run) watch(ctx context.Context, pool *pgxpool.Pool) {
 			s.started = true
 			s.stats, s.progress = d.Consumer.Stats(), d.Consumer.Progress()
 			s.wait, s.full = d.Waiting(), d.Full()
-			s.lastPage = d.PageWarning().Last
 			if notes, err := readNotes(ctx, pool, r.Inbox.Name); err == nil { // Otherwise the last ones hold.
 				s.notes = notes
 			}
@@ -96,13 +91,6 @@ func (s *ownState) findings(self *consumers.Self, now time.Time) (all []alert.Fi
 			f.Since, f.AtOnce = s.wait.Since, now.Sub(s.wait.Since) >= waitAlertsAfter
 		}
 		all = append(all, f)
-	}
-
-	if now.Sub(s.lastPage) < pageAlertsFor {
-		all = append(all, alert.Finding{
-			Key: "page", Level: alert.Warning, AtOnce: true, Title: "The application has answered events with a web page and 2xx, so they count as done",
-			Next: "check that --to names the endpoint, and that it answers 500 after an exception",
-		})
 	}
 	return all
 }

@@ -52,7 +52,6 @@ func TestTroubleOfAnInstanceReachesTheChat(t *testing.T) {
 		{"WARNING", "application", 5, func(s *ownState, began time.Time) { s.wait = receiver.Wait{Cause: receiver.Unreachable, Since: began} }},
 		{"WARNING", "failed on 2 events", 15, func(s *ownState, _ time.Time) { s.stats.Parked = 2 }},
 		{"WARNING", "other subjects", 15, func(s *ownState, _ time.Time) { s.notes[inboxnote.RivalAt] = s.notes[inboxnote.Now] }},
-		{"WARNING", "web page", 0, func(s *ownState, began time.Time) { s.lastPage = began }},
 		{"CRITICAL", "publishes them again", 0, func(s *ownState, began time.Time) { s.notes[inboxnote.LostAt] = began.Unix() }},
 		{"CRITICAL", "about to expire", 14, func(s *ownState, began time.Time) { s.progress.ReadUntil = began }},
 		{"CRITICAL", "delivers nothing", 2, func(s *ownState, _ time.Time) { s.stats.Problem = "dial " + chat.Secret }},

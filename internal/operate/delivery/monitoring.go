@@ -102,18 +102,16 @@ func inBackground(ctx context.Context, work func(context.Context)) (stop func())
 // status returns the answer of /status.
 func (m *monitoring) status() any {
 	var answer struct {
-		Consumer string              `json:"consumer,omitempty"`
-		Stream   string              `json:"stream,omitempty"`
-		Active   bool                `json:"active"`
-		Problem  string              `json:"problem,omitempty"`
-		Waits    receiver.Wait       `json:"waits_for_application,omitzero"`
-		Pages    deliver.PageWarning `json:"web_page_answers,omitzero"`
+		Consumer string        `json:"consumer,omitempty"`
+		Stream   string        `json:"stream,omitempty"`
+		Active   bool          `json:"active"`
+		Problem  string        `json:"problem,omitempty"`
+		Waits    receiver.Wait `json:"waits_for_application,omitzero"`
 	}
 	if d := m.delivery.Load(); d != nil {
 		p, stats := d.Consumer.Progress(), d.Consumer.Stats()
 		answer.Consumer, answer.Stream = p.Name, p.Stream
 		answer.Active, answer.Problem, answer.Waits = stats.Active, stats.Problem, d.Waiting()
-		answer.Pages = d.PageWarning()
 	}
 	return answer
 }

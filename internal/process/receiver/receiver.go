@@ -56,8 +56,11 @@ const (
 // Result is the outcome of a request.
 type Result struct {
 	Outcome Outcome
-	// Reason is the error of the parked event. With Aside, an event without one does not count as failing.
+	// Reason says why the request has failed, for the log. With Aside, an event without one does not count as failing.
 	Reason string
+	// Quoted is Reason with the text of the answer, which may repeat a payload. It goes only to the table, as the error of the parked event.
+	// If it is empty, Reason does.
+	Quoted string
 	// After is the pause before the next request, with Later, Refused and Aside.
 	After time.Duration
 }
@@ -69,6 +72,8 @@ type Wait struct {
 	Cause  string    `json:"cause"`
 	Reason string    `json:"reason"`
 	Since  time.Time `json:"since"`
+	// Quoted is as in Result. It replaces Reason in the column, and appears nowhere else.
+	Quoted string `json:"-"`
 }
 
 // The causes of a Wait. They are labels of metrics.
