@@ -179,8 +179,8 @@ func TestFiltersMatchRandomAreas(t *testing.T) {
 		r := region{at.Lng, at.Lat, math.Mod(at.Lng+size*4*dice.Float64()+540, 360) - 180, min(90, at.Lat+size*dice.Float64())}
 		resolution, most := 3+dice.IntN(10), 12<<dice.IntN(6)
 		c := r.cover(t, resolution, most)
-		if len(c.Filters) == 0 || len(c.Filters) > most {
-			t.Errorf("%v: %d filters, at most %d are allowed", r, len(c.Filters), most)
+		if cells := len(c.Filters) - 1; cells == 0 || cells > most {
+			t.Errorf("%v: %d filters for cells, at most %d are allowed", r, cells, most)
 		}
 		for range 150 {
 			p := randomNear(dice, r, c.Margin)
@@ -229,7 +229,7 @@ func TestFiltersFollowTheSubjectTemplate(t *testing.T) {
 		t.Fatal(err)
 	}
 	c, err := world.Cover(area.Options{Subject: "{h3}.end", Resolution: 2})
-	if err != nil || len(c.Filters) != 122 || c.Filters[7] != "7.*.*.end" {
+	if err != nil || len(c.Filters) != 123 || c.Filters[122] != "$all.*.*.end" || c.Filters[7] != "7.*.*.end" {
 		t.Errorf("the world: %v, %v", c, err)
 	}
 }
@@ -281,5 +281,16 @@ func TestAFollowerOfATableAlsoGetsItsMarkers(t *testing.T) {
 		if err != nil || !slices.Contains(c.Filters, want) || !slices.Contains(c.Filters, "geo.acme.15.4.end") {
 			t.Errorf("%q: got %v, %v", template, c, err)
 		}
+	}
+}
+
+func TestAFollowerOfAnOutboxGetsTheDeletionsWithoutAPlaceOfItsTenantOnly(t *testing.T) {
+	a, err := area.Box(13.405, 52.525, 13.405, 52.525)
+	if err != nil {
+		t.Fatal(err)
+	}
+	c, err := a.Cover(area.Options{Subject: "geo.acme.{h3}.end", Resolution: 1, MarkerSubject: "geo.{column:tenant}.{h3}.end"})
+	if err != nil || c.Filters[len(c.Filters)-1] != "geo.acme.$all.*.end" {
+		t.Errorf("got %v, %v", c, err)
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/geometry"
 )
 
-// DefaultMax is the maximum number of filters of a cover if Options.Max is not set.
+// DefaultMax is the maximum number of filters for the cells of a cover if Options.Max is not set.
 const DefaultMax = 256
 
 // Options select the subjects that a cover follows, and its precision.
@@ -18,14 +18,14 @@ type Options struct {
 	Subject string
 	// Resolution is the outbox's h3_resolution, and the finest resolution of the cover's cells.
 	Resolution int
-	// Max is the maximum number of filters; 0 means DefaultMax. If more were needed, the cells are coarser and the margin is wider.
+	// Max is the maximum number of filters for cells; 0 means DefaultMax. If more were needed, the cells are coarser and the margin is wider.
 	Max int
 	// Reach widens the cover by so many metres. With the diameter of the largest feature, it matches every feature that touches the
 	// area, wherever its routing point lies. Points need none.
 	Reach float64
-	// Markers adds a last filter, beyond Max, for the markers of a published table: truncated, snapshot_begin and snapshot_end. They
-	// have no place, and every follower of a table needs them. A value for the event type, the key or a column in Subject excludes
-	// them, unless MarkerSubject is set.
+	// Markers makes the last filter from MarkerSubject. That filter also matches the markers of a published table: truncated,
+	// snapshot_begin and snapshot_end, which every follower of a table needs. Otherwise a value for the event type, the key or a column
+	// in Subject excludes them.
 	Markers bool
 	// MarkerSubject is the template for the filter of Markers; "" means Subject. If Subject has a value in place of {column:tenant}, give
 	// the table's own template here, because markers have $all in that place.
@@ -34,9 +34,10 @@ type Options struct {
 
 // Cover is the set of subject filters with which a consumer follows an area.
 type Cover struct {
-	Filters    []string // they do not overlap
-	Resolution int      // of the cells along the area's edge
-	Margin     float64  // in metres: features up to this far outside the area are received too
+	// Filters do not overlap. The last one is for the messages that every area needs, as that of a deleted feature whose place is unknown.
+	Filters    []string
+	Resolution int     // of the cells along the area's edge
+	Margin     float64 // in metres: features up to this far outside the area are received too
 }
 
 // Cover returns the filters that follow the area. It fails in a program that was built without cgo.
@@ -65,8 +66,8 @@ func (a *Area) Cover(o Options) (*Cover, error) {
 		if t, err = parseTemplate(cmp.Or(o.MarkerSubject, o.Subject)); err != nil {
 			return nil, fmt.Errorf("cover markers: %w", err)
 		}
-		c.Filters = append(c.Filters, t.markers(o.Resolution))
 	}
+	c.Filters = append(c.Filters, t.everywhere(o.Resolution))
 	return c, nil
 }
 

@@ -20,7 +20,7 @@ func ExampleArea_Cover() {
 		log.Fatal(err)
 	}
 	fmt.Printf("%d filters, such as %s; %.1f km around the town\n", len(cover.Filters), cover.Filters[0], cover.Margin/1000)
-	// Output: 33 filters, such as geo.features.*.15.4.3.0.5.4.4.4.4; 1.4 km around the town
+	// Output: 34 filters, such as geo.features.*.15.4.3.0.5.4.4.4.4; 1.4 km around the town
 }
 
 // This example creates a consumer that follows a town. docs/maps.md shows the same code.

@@ -65,8 +65,8 @@ func (t template) filter(c uint64, resolution int) string {
 	return t.around(string(geometry.AppendCellTokens(nil, c, own)), resolution-own)
 }
 
-// markers returns the filter for a table's markers, in which each token of the cell is $all.
-func (t template) markers(resolution int) string { return t.around("$all", resolution) }
+// everywhere returns the filter for the messages to all areas, in which each token of the cell is $all.
+func (t template) everywhere(resolution int) string { return t.around("$all", resolution) }
 
 // around returns the filter for the cells that begin with prefix, and have so many more tokens.
 // Wildcards at the end become one >, which also matches the several tokens of a placeholder with "...".

@@ -65,6 +65,12 @@ func publishGeometry(t *testing.T, isAddedLater bool) {
 	if shown := submatch("(?s)```text\n(.*?)```", section); shown == "" || !excerpt(shown).MatchString(stored) {
 		t.Errorf("the README shows:\n%s\nbut the stream has:\n%s", shown, stored)
 	}
+
+	testkit.Exec(t, pg.URL("app"), submatch("(?s)When you move.*?```sql\n(.*?)```", section))
+	testkit.Eventually(t, time.Minute, func() bool {
+		m, err := stream.GetMsg(t.Context(), 2)
+		return err == nil && strings.Contains(string(m.Data), `"action":"left"`)
+	}, "the old area hears of the move")
 }
 
 // TestUsesShowCommandsOfTheirGuides checks that each command of the README's three uses is a command of its guide, which other tests run.

@@ -39,14 +39,16 @@ func (r *Route) locateChange(ev *event.Event, g *geometry.Feature) {
 
 // coversAll reports whether the current message stands for every value of a token.
 func (r *Route) coversAll(t token) bool {
-	if r.cell == everywhere && t.namesPlace() {
+	if r.cell == everywhere && r.namesPlace(t) {
 		return true
 	}
 	return r.marker && t.namesRow()
 }
 
-// namesPlace reports whether the token's value depends on where a row is.
-func (t token) namesPlace() bool { return t == h3Cells || t == routingKey }
+// namesPlace reports whether the token's value depends on where a row is. The routing key of an outbox is the application's, and may be a tenant.
+func (r *Route) namesPlace(t token) bool {
+	return t == h3Cells || t == routingKey && r.config.Table.Changes
+}
 
 // namesRow reports whether the token's value depends on a row's key.
 func (t token) namesRow() bool { return t == aggregateID || t == partition || t == keyColumn }

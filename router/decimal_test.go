@@ -9,7 +9,7 @@ import (
 
 func TestDecimalCellCountsOnlyWhereNoOtherIsKnown(t *testing.T) {
 	const here, nearby = "613036919435034623", "613036919439228927" // berlinCell and nearbyCell
-	const nowhere = "x.x.x.x.x.x.x.x.x"
+	const everywhere = "$all.$all.$all.$all.$all.$all.$all.$all.$all"
 	gone := &geometry.Feature{Status: geometry.StatusMissing}
 	goneFromBerlin := &geometry.Feature{Status: geometry.StatusMissing, Previous: berlin(t)}
 	for name, c := range map[string]struct {
@@ -26,7 +26,7 @@ func TestDecimalCellCountsOnlyWhereNoOtherIsKnown(t *testing.T) {
 		"geometry wins":             {"geo.{h3}", nearby, nearby, berlin(t), "geo." + berlinH3, ""},
 		"previous geometry wins":    {"geo.{h3}", nearby, nearby, goneFromBerlin, "geo." + berlinH3, ""},
 		"hexadecimal previous wins": {"geo.{h3}", nearby, berlinCell, gone, "geo." + berlinH3, ""},
-		"numbers that are no cells": {"geo.{h3}", "123456789012345678", "42", gone, "geo." + nowhere, ""},
+		"numbers that are no cells": {"geo.{h3}", "123456789012345678", "42", gone, "geo." + everywhere, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			ev := move()

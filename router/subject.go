@@ -32,6 +32,11 @@ func (r *Route) locate(ev *event.Event, g *geometry.Feature) {
 		r.key = append(r.key, r.before.key...)
 	}
 	r.locateByDecimalKeys(ev)
+
+	// A follower of any area may have the feature.
+	if isGone := g != nil && g.Status == geometry.StatusMissing; isGone && r.cell == 0 {
+		r.cell = everywhere
+	}
 }
 
 // locateNow determines where the feature is. The row's key takes precedence. If that key is a cell, it is also the

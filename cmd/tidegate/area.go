@@ -22,6 +22,8 @@ import (
 type areaFlags struct {
 	bbox, geojson, outbox, table string
 	options                      area.Options
+	// withoutMarkers is set for a configured table with --markers=false.
+	withoutMarkers bool
 }
 
 func newAreaCmd(s *settings) *cobra.Command {
@@ -32,7 +34,8 @@ func newAreaCmd(s *settings) *cobra.Command {
 		Long: "Prints the subject filters for a consumer that follows an area, one per line. They match every feature whose routing point lies in the\n" +
 			"area or on its edge, and some features in a margin around it: at most 1.6 km with h3_resolution 8, 2.4 km at a pole (--json prints\n" +
 			"it). Filters do not overlap, as nats-server requires. The subject template and the resolution come from the configured outbox or\n" +
-			"table, or from --subject and --resolution. With both flags, no configuration is needed. The command connects to no server.",
+			"table, or from --subject and --resolution. With both flags, no configuration is needed. The command connects to no server.\n" +
+			"The last filter has $all for the cell. It matches a deleted feature whose place is unknown, and the markers of a table.",
 		Example: "  tidegate area --bbox 13.37,52.50,13.43,52.54\n" +
 			"  tidegate area --geojson district.json --subject 'geo.parcels.*.{h3}' --resolution 8\n" +
 			"  tidegate area --bbox 177,-19,-178,-16 | sed 's/^/--filter=/' | xargs nats consumer add OUTBOX fiji --pull --defaults",
@@ -45,10 +48,10 @@ func newAreaCmd(s *settings) *cobra.Command {
 	cmd.Flags().StringVar(&f.outbox, "outbox", "", "the outbox whose features to follow, as schema.table, if there are several")
 	cmd.Flags().StringVar(&f.options.Subject, "subject", "", "subject template with {h3}, instead of the outbox's; a value in place of a placeholder narrows it")
 	cmd.Flags().IntVar(&f.options.Resolution, "resolution", 0, "the resolution of {h3} in the subjects")
-	cmd.Flags().IntVar(&f.options.Max, "max", area.DefaultMax, "maximum number of filters, up to 100000; with fewer filters the margin is wider")
+	cmd.Flags().IntVar(&f.options.Max, "max", area.DefaultMax, "maximum number of filters for cells, up to 100000; with fewer filters the margin is wider")
 	cmd.Flags().StringVar(&f.table, "table", "", "the layer under tables to follow, as schema.table, if there are several")
 	cmd.Flags().Float64Var(&f.options.Reach, "reach", 0, "also match every feature of up to this diameter, in metres, that only touches the area")
-	cmd.Flags().BoolVar(&f.options.Markers, "markers", false, "add the filter for a table's markers; the default for a configured table")
+	cmd.Flags().BoolVar(&f.options.Markers, "markers", false, "follow the markers of a configured table; on unless you write --markers=false")
 	asJSON := addJSON(cmd)
 
 	printCover := func() error {
@@ -64,6 +67,9 @@ func newAreaCmd(s *settings) *cobra.Command {
 		cover, err := f.cover(a)
 		if err != nil {
 			return &exitcode.Error{Code: exitcode.Usage, Err: err, Hint: "tidegate area --help explains the flags"}
+		}
+		if f.withoutMarkers {
+			cover.Filters = cover.Filters[:len(cover.Filters)-1]
 		}
 		if *asJSON {
 			return printJSON(cmd.OutOrStdout(), map[string]any{
@@ -143,9 +149,6 @@ func (f *areaFlags) cover(a *area.Area) (*area.Cover, error) {
 func (f *areaFlags) complete(cmd *cobra.Command, s *settings) error {
 	subject, resolution := cmd.Flags().Changed("subject"), cmd.Flags().Changed("resolution")
 	if subject && resolution && f.outbox+f.table == "" {
-		if !cmd.Flags().Changed("markers") {
-			s.errs.Warn("no filter for markers, such as truncated, is added; use --markers for a table, or --markers=false for an outbox")
-		}
 		return nil
 	}
 	cfg, _, err := s.load(cmd)
@@ -160,6 +163,7 @@ func (f *areaFlags) complete(cmd *cobra.Command, s *settings) error {
 	if !cmd.Flags().Changed("markers") {
 		f.options.Markers = routed.Markers
 	}
+	f.withoutMarkers = routed.Markers && !f.options.Markers
 	if !subject {
 		f.options.Subject = routed.Subject
 	} else if len(router.Columns(routed.Subject)) > 0 { // --subject may have a value for a column, and markers have none

@@ -84,7 +84,7 @@ func TestFirstStart(t *testing.T) {
 		s.do("tidegate demo --source logs")
 		s.do("tidegate console now")
 		s.do("tidegate area --bbox 13.40,52.51,13.41,52.52")
-		s.do("tidegate area --bbox 13.40,52.51,13.41,52.52 --subject 'geo.*.*.{h3}' --resolution 6 --markers=false")
+		s.do("tidegate area --bbox 13.40,52.51,13.41,52.52 --subject 'geo.*.*.{h3}' --resolution 6")
 	})
 }
 

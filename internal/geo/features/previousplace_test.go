@@ -45,6 +45,7 @@ func TestRowWithAPreviousPlaceIsAlsoPublishedThere(t *testing.T) {
 		berlin, berlinCell = "15.4.3.5.2.2.1.1.0", "881f1d4891fffff"
 		paris, parisCell   = "15.6.6.4.3.1.4.2.2", "881fb46625fffff"
 		nowhere            = "x.x.x.x.x.x.x.x.x"
+		everywhere         = "$all.$all.$all.$all.$all.$all.$all.$all.$all"
 	)
 	invalid := []string{"{}", "{4326,1,2}", "{4326,NaN,1,1,1,1,1}", "{4326,NULL,1,1,1,1,1}", "{4326,1,99,1,99,1,99}", "{25832,1e300,1,1,1,1e300,1}", "{999999,1,1,1,1,1,1}"}
 	s := newFeatureEnv(t, placeTables, placeOutboxes)
@@ -92,7 +93,11 @@ func TestRowWithAPreviousPlaceIsAlsoPublishedThere(t *testing.T) {
 		t.Errorf("explain: the message to the previous place has subject %q", x.Left)
 	}
 	for _, m := range all["2"] {
-		if !strings.HasSuffix(m.subject, nowhere) || m.Previous != nil {
+		want := everywhere // the feature is missing
+		if strings.HasPrefix(m.subject, "outbox.bare.") {
+			want = nowhere
+		}
+		if !strings.HasSuffix(m.subject, want) || m.Previous != nil {
 			t.Errorf("an invalid previous place is used: %+v", m)
 		}
 	}
