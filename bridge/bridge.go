@@ -13,6 +13,7 @@
 package bridge
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -78,8 +79,8 @@ func (b *Bridge) Run(ctx context.Context) error {
 	defer b.running.Store(false)
 	err := exported(b.run(ctx))
 	why := "the application has stopped the bridge"
-	if err != nil {
-		why = err.Error()
+	if failed, ok := errors.AsType[*Error](err); ok { // The cause may name a row, and the routes need no login.
+		why = "Run has returned an error; what to do: " + cmp.Or(failed.Hint, "read it in the application's log")
 	}
 	b.serve(health.Stopped(why))
 	return err

@@ -22,7 +22,7 @@ import (
 
 const (
 	shortGrace   = "http: {ready_grace: 1s}\n"
-	insertSecret = `INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload) VALUES ('secret', '1', 'Made', '{}')`
+	insertSecret = `INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload) VALUES ('secret', 'ada-lovelace', 'Made', '{}')`
 )
 
 // refusedSince returns since when a bridge reports a refused subject with a prefix, or the zero time.
@@ -126,7 +126,15 @@ func TestNoReplicaIsWellWhileASubjectIsRefused(t *testing.T) {
 				if c.hasRows {
 					awaitFailures(t, 3, bridges...)
 				}
+				if c.hasRows && !strings.Contains(bridges[0].Log()+bridges[1].Log(), "ada-lovelace") {
+					t.Error("no log names the refused subject")
+				}
 				for i, bridge := range bridges {
+					for _, route := range []string{"/readyz", "/status", "/metrics"} {
+						if _, text := bridge.Get(t, route); strings.Contains(text, "ada-lovelace") {
+							t.Errorf("%s shows the id of an aggregate: %s", route, text)
+						}
+					}
 					if now := refusedSince(t, bridge, "outbox."); !now.Equal(since[i]) {
 						t.Errorf("the problem of replica %d has had a break, which restarts its alert:\n%s", i, bridge.Log())
 					}
@@ -137,7 +145,7 @@ func TestNoReplicaIsWellWhileASubjectIsRefused(t *testing.T) {
 
 				deny("other")
 				endWrites()
-				testkit.Exec(t, s.URL, strings.Replace(insertSecret, "'1'", "'2'", 1))
+				testkit.Exec(t, s.URL, strings.Replace(insertSecret, "ada-lovelace", "grace-hopper", 1))
 				awaitAllowed(t, bridges...)
 				s.AwaitAll(t, timeout)
 				wantClean(t, s)

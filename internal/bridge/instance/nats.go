@@ -29,7 +29,7 @@ func (r *Resources) CloseNATS(why error) {
 	if errors.Is(why, nats.ErrPermissionViolation) { // NATS was reached, although the session has dropped the connection afterwards
 		r.Config.NATSLogin(nil)
 	}
-	r.Link.Closed(why)
+	r.Link.Closed(r.Permissions.Conceal(why))
 	r.Conn, r.Checkpoints = nil, nil
 }
 

@@ -34,9 +34,10 @@ type Watcher struct {
 	asking sync.Mutex
 
 	mu sync.Mutex
-	// conn and needs are those of the last call of Check.
-	conn  *publish.Conn
-	needs []need
+	// conn, needs and patterns are those of the last call of Check.
+	conn     *publish.Conn
+	needs    []need
+	patterns patterns
 	// refused is the subject whose refusal last ended a session, or "" once it is allowed.
 	refused string
 	// lacking is the need that the server's last answer denied, or "".
@@ -53,7 +54,7 @@ func NewWatcher(h *health.Health, log *slog.Logger) *Watcher { return &Watcher{h
 func (w *Watcher) Check(ctx context.Context, conn *publish.Conn, src *source.Source) {
 	needs := needsOf(src, conn)
 	w.mu.Lock()
-	w.conn, w.needs = conn, needs
+	w.conn, w.needs, w.patterns = conn, needs, patternsOf(src)
 	w.mu.Unlock()
 	w.check(ctx)
 }
@@ -75,7 +76,7 @@ func (w *Watcher) Refused(err error) {
 	defer w.mu.Unlock()
 	w.refused = subject
 	w.calmSince = time.Now()
-	w.report(cmp.Or(w.lacking, subject))
+	w.report()
 }
 
 // check asks the server for the permissions, and reports the result.
@@ -117,7 +118,7 @@ func (w *Watcher) judge(grant *publish.Grant, now time.Time) {
 		w.clear()
 	case grant != nil && (w.lacking != "" || refusesNeed):
 		w.calmSince = now
-		w.report(cmp.Or(w.lacking, w.refused))
+		w.report()
 	case w.health.Reported(health.ProblemSession):
 		w.calmSince = now
 	case now.Sub(w.calmSince) >= calmFor:
@@ -139,11 +140,12 @@ func (w *Watcher) isEnough(grant publish.Grant) bool {
 	return !stillRefuses && w.deniedNeed(grant) == ""
 }
 
-func (w *Watcher) report(subject string) {
-	err := Denial(subject)
+// report names the lacking need, or else the refused subject. Only the log gets the subject of a row. The caller holds mu.
+func (w *Watcher) report() {
 	if !w.health.Reported(health.ProblemPermission) {
-		w.log.Warn("this instance could not publish; checking again", "error", err, "hint", natsuser.BridgeIsRefused)
+		w.log.Warn("this instance could not publish; checking again", "error", Denial(cmp.Or(w.lacking, w.refused)), "hint", natsuser.BridgeIsRefused)
 	}
+	err := Denial(cmp.Or(w.lacking, w.patterns.describe(w.refused)))
 	w.health.ReportCause(health.ProblemPermission, err.Error(), errorpolicy.Cause(err))
 }
 

@@ -1,6 +1,7 @@
 package permissions
 
 import (
+	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -35,6 +36,7 @@ func TestOnlyAPatternThatIsDeniedAsAWholeIsReportedWithoutARow(t *testing.T) {
 
 func TestARefusalIsReportedUntilItHasEnded(t *testing.T) {
 	const subject = `outbox.secret."ä\`
+	const oneOfMany = "outbox.*.* (one of these subjects; the log names it)"
 	denying := func(pattern string) *publish.Grant { return &publish.Grant{Everything: true, Deny: []string{pattern}} }
 	for _, c := range []struct {
 		name         string
@@ -43,17 +45,17 @@ func TestARefusalIsReportedUntilItHasEnded(t *testing.T) {
 		after        time.Duration
 		want         string
 	}{
-		{name: "still denied", grant: denying("outbox.secret.>"), after: time.Hour, want: subject},
-		{name: "still not allowed", grant: &publish.Grant{Allow: []string{"outbox.order.*"}}, after: time.Hour, want: subject},
+		{name: "still denied", grant: denying("outbox.secret.>"), after: time.Hour, want: oneOfMany},
+		{name: "still not allowed", grant: &publish.Grant{Allow: []string{"outbox.order.*"}}, after: time.Hour, want: oneOfMany},
 		{name: "all denied", grant: denying("outbox.>"), want: "outbox.*.*"},
 		{name: "allowed", grant: denying("outbox.other.>")},
-		{name: "not told, soon after", want: subject},
-		{name: "not told, and sessions fail", sessionFails: true, after: time.Hour, want: subject},
+		{name: "not told, soon after", want: oneOfMany},
+		{name: "not told, and sessions fail", sessionFails: true, after: time.Hour, want: oneOfMany},
 		{name: "not told, and sessions work", after: calmFor},
 	} {
 		h := health.NewHealth(0)
 		w := NewWatcher(h, slog.New(slog.DiscardHandler))
-		w.needs = []need{{"outbox.*.*"}}
+		w.needs, w.patterns = []need{{"outbox.*.*"}}, patterns{"outbox.*.*"}
 		w.Refused(fmt.Errorf("%w: Permissions Violation for Publish to %q", nats.ErrPermissionViolation, subject))
 		h.Prove() // other rows make progress
 		if c.sessionFails {
@@ -98,5 +100,22 @@ func TestARefusedInstanceLogsInAgainLessAndLessOften(t *testing.T) {
 	}
 	if want := []int{2, 6, 14, 30, 60, 90, 103, 107, 115}; !slices.Equal(due, want) {
 		t.Errorf("logins after %v seconds, want %v", due, want)
+	}
+}
+
+func TestConcealedErrorNamesThePatternOfARowAndTheSubjectOfARequest(t *testing.T) {
+	w := NewWatcher(health.NewHealth(0), slog.New(slog.DiscardHandler))
+	w.patterns = patterns{"geo.>", "outbox.*.*"}
+	for subject, want := range map[string]string{
+		`outbox.user."ada\`: "outbox.*.*", "other.ada": "a subject", "$JS.API.STREAM.INFO.OUTBOX": "$JS.API.STREAM.INFO.OUTBOX",
+	} {
+		for _, err := range []error{
+			fmt.Errorf("%w: Permissions Violation for Publish to %q", nats.ErrPermissionViolation, subject),
+			fmt.Errorf("publish: %w", &publish.NotCoveredError{Stream: "OUTBOX", Subject: subject}),
+		} {
+			if got := w.Conceal(err); !errors.Is(got, err) || !strings.Contains(got.Error(), want) || strings.Contains(got.Error(), "ada") {
+				t.Errorf("%q becomes %q, want %s", err, got, want)
+			}
+		}
 	}
 }

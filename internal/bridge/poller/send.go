@@ -272,7 +272,7 @@ func (w *worker) verifyDuplicate(ctx context.Context, d *ordered.DuplicateError)
 // reports. Any other refusal is returned as an error, and so is a refused write to the bucket.
 func (w *worker) parkOrFail(r *ordered.Row, err error, now time.Time) error {
 	if class, _ := publish.Classify(err); class != publish.Poison || r.Stream == w.res.Bucket {
-		return errorpolicy.FromNATS(fmt.Errorf("publish to %s: %w", r.Msg.Subject, err))
+		return errorpolicy.FromNATS(fmt.Errorf("publish to stream %s: %w", r.Stream.Name, err))
 	}
 	w.remove(r)
 	owner := ownerOf(inflight.Of(r))

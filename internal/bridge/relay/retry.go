@@ -112,7 +112,7 @@ func (r *Relay) reportRetry(err error, delay time.Duration) {
 	if link := res.Link.State(); res.Conn != nil && !link.Up {
 		err = fmt.Errorf("%w (NATS: %s)", err, link.Why)
 	}
-	why := errorpolicy.Describe(err)
+	why := errorpolicy.Describe(res.Permissions.Conceal(err))
 	if res.ReportDamage(err) { // that report has the key and the step
 		why = kvrecord.Damage(err).Holds + " is damaged"
 	}

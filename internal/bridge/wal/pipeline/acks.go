@@ -96,7 +96,7 @@ func (s *Session) refused(r *ordered.Row, err error, now time.Time) error {
 		return nil
 	}
 	if class, _ := publish.Classify(err); class != publish.Poison {
-		return fmt.Errorf("publish to %s: %w", r.Msg.Subject, err)
+		return fmt.Errorf("publish to stream %s: %w", r.Stream.Name, err)
 	}
 	return s.cannotStore(inflight.Of(r), err, now)
 }
