@@ -52,7 +52,7 @@ func (s *session) answer(ctx context.Context, rows []*Row, room int) (int, error
 }
 
 // sees reports whether the next statement is known to see a row's transaction. On a standby, awaitReplay has made sure of that.
-func (s *session) sees(r *Row) bool { return r.XID == 0 || s.standby || s.snapshot.sees(r.XID) }
+func (s *session) sees(r *Row) bool { return r.XID == 0 || s.standby || s.snapshot.Sees(r.XID) }
 
 // worthSending returns how many rows it takes until their given geometries reach room. Those are written in hex.
 func worthSending(rows []*Row, room int) int {

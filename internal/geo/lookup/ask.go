@@ -63,7 +63,7 @@ func (s *session) read(rows []*Row, filled int, values [][]byte) (int, error) {
 		return 0, fmt.Errorf("unexpected row %d of %d in the result", ordinal, len(rows))
 	}
 	if values[colSnapshot] != nil {
-		if err := s.snapshot.parse(string(values[colSnapshot])); err != nil {
+		if err := s.snapshot.Parse(string(values[colSnapshot])); err != nil {
 			return 0, err
 		}
 	}

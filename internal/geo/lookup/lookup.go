@@ -269,7 +269,7 @@ func (l *Lookup) fillWithin(ctx context.Context, rows []*Row, room int) error {
 
 // sees reports whether a row's transaction is known to be visible.
 func (l *Lookup) sees(r *Row) bool {
-	return r.XID == 0 || l.session != nil && l.session.snapshot.sees(r.XID)
+	return r.XID == 0 || l.session != nil && l.session.snapshot.Sees(r.XID)
 }
 
 // refreshSnapshot takes a new snapshot if a row with a given geometry needs one. Errors are left to fillWithRetries, which runs into them again.

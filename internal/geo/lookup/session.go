@@ -39,7 +39,7 @@ type session struct {
 	catalogs  map[statementKey]catalog
 	access    map[*Table]access
 	prepared  map[form]string
-	snapshot  snapshot
+	snapshot  Snapshot
 	keys      []byte
 	asked     *Table // the table that was queried last
 	invisible []*Row // rows of this round that were answered from a snapshot without their transaction
@@ -101,7 +101,7 @@ func (s *session) takeSnapshot(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return s.snapshot.parse(text)
+	return s.snapshot.Parse(text)
 }
 
 func (s *session) setStatementTimeout(ctx context.Context, limit time.Duration) error {

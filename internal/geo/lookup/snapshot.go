@@ -6,14 +6,14 @@ import (
 	"strings"
 )
 
-// snapshot is the result of pg_current_snapshot: the transactions that a statement sees.
-type snapshot struct {
+// Snapshot is the result of pg_current_snapshot: the transactions that a statement sees.
+type Snapshot struct {
 	xmax    uint32 // the first transaction that had not started, low 32 bits
 	running []uint32
 }
 
-// parse reads "xmin:xmax:xip,…" with numbers of 64 bits. It reuses the memory of s.
-func (s *snapshot) parse(text string) error {
+// Parse reads "xmin:xmax:xip,…" with numbers of 64 bits. It reuses the memory of s.
+func (s *Snapshot) Parse(text string) error {
 	parts := strings.SplitN(text, ":", 3)
 	if len(parts) != 3 {
 		return fmt.Errorf("read snapshot %q: want xmin:xmax:list", text)
@@ -35,9 +35,9 @@ func (s *snapshot) parse(text string) error {
 	return nil
 }
 
-// sees reports whether a transaction that is known to have committed is visible. It compares the low 32 bits, as PostgreSQL
+// Sees reports whether a transaction that is known to have committed is visible. It compares the low 32 bits, as PostgreSQL
 // does, so the result is right across a wraparound. It is valid on a primary only.
-func (s *snapshot) sees(xid uint32) bool {
+func (s *Snapshot) Sees(xid uint32) bool {
 	if int32(xid-s.xmax) >= 0 {
 		return false
 	}

@@ -22,11 +22,11 @@ func TestSnapshotSeesTransactionsThatHadEnded(t *testing.T) {
 		{"4294967290:4294967300:4294967295,4294967298", 4, false},
 	}
 	for _, tt := range tests {
-		var s snapshot
-		if err := s.parse(tt.snapshot); err != nil {
+		var s Snapshot
+		if err := s.Parse(tt.snapshot); err != nil {
 			t.Fatal(err)
 		}
-		if got := s.sees(tt.xid); got != tt.want {
+		if got := s.Sees(tt.xid); got != tt.want {
 			t.Errorf("%s sees %d: %v, want %v", tt.snapshot, tt.xid, got, tt.want)
 		}
 	}
@@ -34,8 +34,8 @@ func TestSnapshotSeesTransactionsThatHadEnded(t *testing.T) {
 
 func TestMalformedSnapshotIsAnError(t *testing.T) {
 	for _, text := range []string{"", "1:2", "1:x:", "1:2:x", "1:2:3,", "1:2:3,x"} {
-		var s snapshot
-		if err := s.parse(text); (err == nil) != (text == "1:2:3,") {
+		var s Snapshot
+		if err := s.Parse(text); (err == nil) != (text == "1:2:3,") {
 			t.Errorf("%q: error %v", text, err)
 		}
 	}
