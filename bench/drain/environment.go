@@ -8,6 +8,7 @@ import (
 	"maps"
 	"net/url"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -101,6 +102,11 @@ func (e *environment) startPostgres(ctx context.Context, o *options) (err error)
 	if err = e.postgres.Start(ctx); err != nil {
 		return err
 	}
+	if o.standby {
+		if err = e.addStandby(ctx); err != nil {
+			return err
+		}
+	}
 	if e.sql, err = e.postgres.Connect(ctx, "postgres"); err != nil {
 		return err
 	}
@@ -114,6 +120,28 @@ func (e *environment) startPostgres(ctx context.Context, o *options) (err error)
 	}
 	e.pgURL = address.String()
 	return nil
+}
+
+// addStandby makes pg_receivewal the synchronous standby. It flushes the WAL but replays none, so it takes no time from a contender.
+func (e *environment) addStandby(ctx context.Context) error {
+	sql, err := e.postgres.Connect(ctx, "postgres")
+	if err != nil {
+		return err
+	}
+	defer func() { _ = sql.Close(ctx) }()
+	cmd := exec.CommandContext(context.WithoutCancel(ctx), filepath.Join(e.bin, "pg_receivewal"), "--synchronous", "-D", e.held.Dir(), "-d", e.postgres.URL("postgres"))
+	standby, err := startProcess(e.held, "pg_receivewal", cmd)
+	if err != nil {
+		return err
+	}
+	e.closers = append(e.closers, func() error { standby.kill(); return nil })
+	if _, err := sql.Exec(ctx, "ALTER SYSTEM SET synchronous_standby_names = 'pg_receivewal'"); err != nil {
+		return err
+	}
+	return poll(ctx, "wait for the standby", standby, func() (synchronous bool, err error) {
+		err = sql.QueryRow(ctx, "SELECT pg_reload_conf() AND EXISTS (SELECT FROM pg_stat_replication WHERE sync_state = 'sync')").Scan(&synchronous)
+		return synchronous, err
+	})
 }
 
 // startNATS starts one server, or a cluster whose servers and clients reach each other through proxies that delay.

@@ -29,6 +29,7 @@ type options struct {
 	varied   bool          // the shapes differ in size: print one table of all
 	cluster  bool          // publish to a cluster at a distance
 	sync     bool          // both servers sync each write
+	standby  bool          // PostgreSQL has a synchronous standby
 	distance time.Duration // by which a round trip to either server takes longer
 	nearNATS bool          // the distance applies only to PostgreSQL
 	limit    time.Duration // the longest turn of a bridge; 0: until it has drained the backlog
@@ -178,6 +179,9 @@ func (o *options) describe() string {
 	if o.sync {
 		text = "PostgreSQL runs with fsync, and nats-server with sync_interval: always."
 	}
+	if o.standby {
+		text += " PostgreSQL has a synchronous standby."
+	}
 	if o.cluster {
 		text += fmt.Sprintf(" The stream has 3 replicas. A round trip to a server, or between two, takes %v longer than over loopback.", distance)
 	}
@@ -219,6 +223,7 @@ func parse(args []string, log io.Writer) (*options, error) {
 		})
 	flags.BoolVar(&o.cluster, "cluster", false, "publish with 3 replicas to a cluster of three servers; between all of them a round trip takes 1 ms longer")
 	flags.BoolVar(&o.sync, "sync", false, "run PostgreSQL with fsync, and nats-server with sync_interval: always")
+	flags.BoolVar(&o.standby, "standby", false, "give PostgreSQL a synchronous standby")
 	flags.DurationVar(&o.distance, "distance", 0, "make a bridge's round trips to PostgreSQL and to NATS this much longer")
 	flags.BoolVar(&o.nearNATS, "near-nats", false, "apply -distance only to PostgreSQL")
 	flags.DurationVar(&o.limit, "limit", 0, "end a bridge's turn after this time, and count what it has published (default: no limit)")
