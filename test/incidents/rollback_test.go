@@ -5,12 +5,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
 )
 
 // A snapshot of the disk keeps slot and timeline. Once the new WAL is longer than the lost one, a start finds nothing wrong.
-func TestRestoreThatTheWALHasOutgrownIsReported(t *testing.T) {
+func TestRestoreThatTheWALHasOutgrownStopsTheBridgeUntilItIsRecovered(t *testing.T) {
 	testkit.Long(t)
 	t.Parallel()
 	const insert = "INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload) VALUES ('order', '1', 'e', '{}')"
@@ -35,20 +36,22 @@ func TestRestoreThatTheWALHasOutgrownIsReported(t *testing.T) {
 	for range 3 {
 		write()
 	}
+	for range 2 { // a supervisor starts it again
+		bridge = s.Launch(t)
+		if code := bridge.Wait(t, timeout); code != exitcode.Drift || !strings.Contains(bridge.Log(), "PostgreSQL was probably restored") {
+			t.Fatalf("the bridge ends with %d:\n%s", code, bridge.Log())
+		}
+	}
+	if missing := s.Compare(t).Missing; missing != 3 || !s.HasOpenGap(t) {
+		t.Errorf("%d of 3 new rows are not published, and a gap is open: %v", missing, s.HasOpenGap(t))
+	}
+
+	recovery := s.Program.Start(t, testkit.Call{Args: []string{"recover", "--yes"}, Config: s.Config})
+	if code := recovery.Wait(t, timeout); code != 0 || s.Compare(t).Missing > 0 {
+		t.Fatalf("recover ends with %d, or rows are missing:\n%s", code, recovery.Log())
+	}
 	bridge = s.Start(t)
-	s.AwaitConfirmed(t, timeout)
-	if s.Compare(t).Missing == 0 {
-		t.Fatal("no row has a position of the lost history")
-	}
-	testkit.Eventually(t, 20*time.Second, func() bool {
-		_, text := bridge.Get(t, "/status")
-		return strings.Contains(text, "PostgreSQL was probably restored")
-	}, "the bridge reports the restore")
+	write()
+	testkit.Eventually(t, timeout, func() bool { return s.Compare(t).Missing == 0 }, "a new row is stored")
 	env.Stop(t, bridge)
-	s.Start(t).WaitLog(t, timeout, "a gap is open")
-	repair := s.Program.Start(t, testkit.Call{Args: []string{"verify", "--repair"}, Config: s.Config})
-	repair.Wait(t, timeout)
-	if missing := s.Compare(t).Missing; missing > 0 {
-		t.Errorf("%d rows are missing after the repair:\n%s", missing, repair.Log())
-	}
 }

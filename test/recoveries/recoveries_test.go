@@ -73,6 +73,7 @@ type history struct {
 }
 
 func histories() (all []history) {
+	all = append(all, cutOffStandby)
 	for _, kind := range []string{"wal", "poll"} {
 		for i, a := range incidents {
 			for _, b := range incidents[i+1:] {

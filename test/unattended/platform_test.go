@@ -15,7 +15,7 @@ import (
 // One commit waits for a replica that is gone. Then the setting becomes "*", as under Patroni.
 func TestBridgeNeverReleasesACommit(t *testing.T) {
 	t.Parallel()
-	s := env.New(t, env.Options{Postgres: []testkit.PGOption{testkit.Conf("wal_sender_timeout", "6s")}})
+	s := env.New(t, env.Options{Postgres: []testkit.PGOption{testkit.Conf("wal_sender_timeout", "6s")}, Setup: "CREATE TABLE other (n int)"})
 	testkit.Exec(t, s.URL, "GRANT pg_monitor TO "+s.Role.Name)
 	bridge := s.Start(t)
 	bridge.WaitLog(t, timeout, "initial copy complete")
@@ -24,23 +24,23 @@ func TestBridgeNeverReleasesACommit(t *testing.T) {
 	waits := func(n int) bool {
 		return testkit.Value[int](t, s.URL, "SELECT count(*)::int FROM pg_stat_activity WHERE wait_event = 'SyncRep'") == n
 	}
-	commit := func(level string) {
+	commit := func(level, write string) {
 		conn := testkit.Connect(t, s.URL)
 		go func() {
-			_, err := conn.Exec(context.Background(), "SET synchronous_commit = "+level+"; "+insert)
+			_, err := conn.Exec(context.Background(), "SET synchronous_commit = "+level+"; "+write)
 			returned <- err
 		}()
 	}
-	commit("on")
-	testkit.Eventually(t, timeout, func() bool { stored, _ := s.Stored(); return stored == 1 && waits(1) }, "the row is stored while its commit waits")
+	commit("on", "INSERT INTO other VALUES (1)") // an event would keep its LSN from being confirmed
+	testkit.Eventually(t, timeout, func() bool { return waits(1) }, "the commit waits")
 	const reported = "SELECT concat(max(reply_time)) FROM pg_stat_replication"
-	for range 2 { // without the wait, these status updates would confirm the row
+	for range 2 { // without the wait, these status updates would confirm the commit
 		before := testkit.Value[string](t, s.URL, reported)
 		testkit.Eventually(t, timeout, func() bool { return testkit.Value[string](t, s.URL, reported) != before }, "the bridge sends a status update")
 	}
 
 	testkit.SynchronousStandby(t, s.URL, "*")
-	commit("remote_write")
+	commit("remote_write", insert)
 	testkit.Eventually(t, timeout, func() bool {
 		status, text := bridge.Get(t, "/status")
 		return len(returned) > 0 || status == http.StatusOK && strings.Contains(text, "synchronous_standby_names") && waits(2) &&

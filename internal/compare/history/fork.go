@@ -6,12 +6,14 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -29,17 +31,20 @@ func CoveredBefore(cp *publish.Checkpoint) time.Time {
 
 // FindFork sets Fork if the slot holds a transaction that is younger than the checkpoint that covers it. That is the only sign of data
 // files that were restored with their slot and timeline, once the new WAL has outgrown the lost one. The slot must be free, and does not advance.
-// It looks at the slot's first million changes at most, so a Fork of 0 is no proof. It reads nothing if the checkpoint is of another timeline, if
-// the slot has passed it, or if Lacks shows the divergence already.
+// It reads nothing if the slot has passed the checkpoint, or if Lacks shows the divergence already.
 func (s *Server) FindFork(ctx context.Context, sql *pgx.Conn, c slot.Config, cp *publish.Checkpoint) error {
-	if cp.Position.Timeline != s.Timeline || cp.Position.Commit < s.Confirmed || s.Lacks(cp.Position) != "" {
+	if cp.Position.IsZero() || cp.Position.Commit < s.Confirmed || s.Lacks(cp.Position) != "" {
 		return nil
 	}
-	// From PostgreSQL 15 on, the slot leaves out transactions that no publication has a change of.
+	// From PostgreSQL 15 on, the slot leaves out transactions that no publication has a change of. A bridge stops at any that it is sent.
 	var tables struct{ Publication string }
-	if json.Unmarshal(cp.Tables, &tables) == nil && tables.Publication != "" {
-		err := s.findFork(ctx, sql, c.Slot, pgquote.Idents(c.Publication, tables.Publication), cp)
-		// If the server refuses to decode with both publications, the outboxes' alone is tried.
+	_ = json.Unmarshal(cp.Tables, &tables) // a source without tables has none
+	for _, others := range [][]string{{tables.Publication, c.Features}, {tables.Publication}, {c.Features}} {
+		if slices.Contains(others, "") {
+			continue
+		}
+		err := s.findFork(ctx, sql, c.Slot, pgquote.Idents(append(others, c.Publication)...), cp)
+		// If the server refuses to decode with these publications, fewer are tried.
 		if !errors.As(err, new(*pgconn.PgError)) {
 			return err
 		}
@@ -54,9 +59,13 @@ func (s *Server) FindFork(ctx context.Context, sql *pgx.Conn, c slot.Config, cp 
 // findFork reads the transactions that the slot would send again, up to the checkpoint's position. At the first one that has committed after
 // CoveredBefore, it sets s.Fork to just after the commit before it, or else to the slot's confirmed LSN. publications is a quoted list.
 func (s *Server) findFork(ctx context.Context, sql *pgx.Conn, slot, publications string, cp *publish.Checkpoint) error {
+	options := "'proto_version', '1', 'publication_names', $3::text"
+	if outboxsql.Major(sql) >= 15 { // for the transactions of heartbeats
+		options += ", 'messages', 'true'"
+	}
 	// A Begin message is the letter B, the commit's LSN, and its time in microseconds since 2000.
-	rows, _ := sql.Query(ctx, `SELECT data FROM pg_logical_slot_peek_binary_changes($1, $2::text::pg_lsn, 1000000,
-		'proto_version', '1', 'publication_names', $3::text) WHERE get_byte(data, 0) = 66`, slot, (cp.Position.Commit + 1).String(), publications)
+	rows, _ := sql.Query(ctx, `SELECT data FROM pg_logical_slot_peek_binary_changes($1, $2::text::pg_lsn, NULL, `+options+`)
+		WHERE get_byte(data, 0) = 66`, slot, (cp.Position.Commit + 1).String(), publications)
 	var begin []byte
 	shared := s.Confirmed // both histories have the WAL before it
 	covered := CoveredBefore(cp).Sub(time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)).Microseconds()

@@ -44,6 +44,15 @@ func TestAForkBeginsAfterTheLastTransactionThatIsOlderThanTheCheckpoint(t *testi
 	if got := fork(4, 0); got != ends[0] {
 		t.Errorf("the fork is at %s, want the slot's position %s", got, ends[0])
 	}
+	timelines, err := slot.ParseHistory(2, "1\t"+ends[4].String()+"\tpromoted\n")
+	must(t, err)
+	promoted := &Server{Timeline: 2, Confirmed: ends[0], WALEnd: ends[4] + 1, History: timelines}
+	promoted.Identity.DatabaseOID = 1
+	cp := &publish.Checkpoint{Identity: promoted.Identity, Position: pos(1, ends[4]-1), WrittenAt: times[0].Add(-time.Second)}
+	must(t, promoted.FindFork(t.Context(), conn, slot.Config{Slot: "fork", Publication: "outboxes"}, cp))
+	if next := Rebase("app", cp, promoted, nil, nil, nil, times[4]).Next; promoted.Fork != ends[0] || next.Position.Commit >= ends[0] {
+		t.Errorf("after a failover, the fork is at %s, and the bridge resumes after %s; the slot is at %s", promoted.Fork, next.Position, ends[0])
+	}
 	if got := fork(2, 1); got <= ends[0] || got > ends[1] {
 		t.Errorf("the change of a table shows a fork at %s; the transactions end at %v", got, ends)
 	}

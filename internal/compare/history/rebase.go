@@ -228,6 +228,7 @@ func (p *Plan) diverged(cp *publish.Checkpoint, s *Server, why *DivergedError, s
 	p.addFinding(lost, "%s", why.Why)
 	p.ignoreOrder(streams) // ids of lost rows may be used again
 	end, known := s.History.Switch(cp.Position.Timeline)
+	known = known && s.Fork == 0 // otherwise the histories have parted before the switch
 	if known && s.Confirmed > end {
 		p.addFinding("rows committed between the two: the slot does not send them, but they are in the outbox table",
 			"the slot starts at %s, after this server's timeline switch at %s", s.Confirmed, end)

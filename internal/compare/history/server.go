@@ -24,7 +24,7 @@ type Server struct {
 	History   slot.History
 	// NoSlot means that the slot does not exist.
 	NoSlot bool
-	// Fork is the LSN from which the server has written WAL a second time on its timeline; 0 unless FindFork has found that.
+	// Fork is the LSN from which the server has written WAL a second time; 0 unless FindFork has found that.
 	Fork decoder.LSN
 }
 
@@ -37,7 +37,7 @@ func (s *Server) Lacks(p event.Position) string {
 		return fmt.Sprintf("the server is on timeline %d, but events of timeline %d were published", s.Timeline, p.Timeline)
 	case p.Timeline == s.Timeline && p.Commit >= s.WALEnd:
 		return fmt.Sprintf("the server's WAL ends at %s, but events up to %s were published", s.WALEnd, p.Commit)
-	case p.Timeline == s.Timeline && s.Fork != 0 && p.Commit >= s.Fork:
+	case s.Fork != 0 && p.Commit >= s.Fork:
 		return fmt.Sprintf("the server's transactions from %s on are younger than the events up to %s: its data files were restored", s.Fork, p.Commit)
 	case p.Timeline == s.Timeline:
 		return ""

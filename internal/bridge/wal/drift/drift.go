@@ -31,7 +31,7 @@ import (
 type Monitor struct {
 	source *source.Source
 
-	// lock is held during a check. It guards the fields below, except verified.
+	// lock is held during a check. It guards the fields up to verified.
 	lock chan struct{}
 	// sql is the connection of Check. It stays closed if the source has a shared one.
 	sql source.LazySQL
@@ -55,6 +55,11 @@ type Monitor struct {
 	columnsRead *slot.Catalog
 
 	verified atomic.Pointer[Catalog]
+	standbys atomic.Pointer[standbys]
+	// hurry makes Watch check without waiting for its next tick.
+	hurry chan struct{}
+	// awaitedInVain is the value of standbys for whose replacement MayWait has stopped waiting.
+	awaitedInVain *standbys
 }
 
 // Point is a time on the server's clock, with the LSN at that time.
@@ -73,7 +78,9 @@ var errAltering = errors.New("a transaction that alters publication or tables ha
 
 // New returns a monitor for a source.
 func New(src *source.Source) *Monitor {
-	return &Monitor{source: src, sql: src.LazySQL("drift"), lock: make(chan struct{}, 1), warned: map[[2]string]bool{}}
+	m := &Monitor{source: src, sql: src.LazySQL("drift"), lock: make(chan struct{}, 1), hurry: make(chan struct{}, 1), warned: map[[2]string]bool{}}
+	m.standbys.Store(&standbys{replaced: make(chan struct{})})
+	return m
 }
 
 // acquire takes the lock; release returns it.
@@ -152,6 +159,7 @@ func (m *Monitor) check(ctx context.Context, sql *pgx.Conn) error {
 	defer cancel()
 	began := time.Now()
 	now, err := slot.ReadCatalog(ctx, sql, m.source.Slot.Publication, m.source.Slot.Tables)
+	m.noteStandbys(now)
 	if err != nil {
 		return err
 	}
@@ -225,6 +233,7 @@ func (m *Monitor) Check(ctx context.Context) error {
 	defer cancel()
 	sql, done, err := m.sql.Borrow(connecting)
 	if err != nil {
+		m.noteStandbys(nil)
 		return err
 	}
 	defer done()
@@ -240,9 +249,9 @@ func (m *Monitor) Check(ctx context.Context) error {
 // watchEvery is the interval of checks in Watch.
 const watchEvery = time.Second
 
-// Watch checks once at its start, and then when due returns true, at most once a second. It returns nil when ctx ends. It returns an error
-// of due, drift, or the finding that PostgreSQL would count the bridge as a synchronous standby. Every other result of a check, including
-// nil, is passed to report. due and report run on the caller's goroutine.
+// Watch checks once at its start, and then when due returns true, at most once a second, or when MayWait needs it. It returns nil when
+// ctx ends. It returns an error of due, drift, or the finding that PostgreSQL would count the bridge as a synchronous standby.
+// Every other result of a check, including nil, is passed to report. due and report run on the caller's goroutine.
 func (m *Monitor) Watch(ctx context.Context, due func() (bool, error), report func(error)) error {
 	defer m.Disconnect()
 	ticker := time.NewTicker(watchEvery / 4)
@@ -251,9 +260,12 @@ func (m *Monitor) Watch(ctx context.Context, due func() (bool, error), report fu
 	var last time.Time
 	failed := false
 	for {
+		hurried := false
 		select {
 		case <-ctx.Done():
 			return nil
+		case <-m.hurry:
+			hurried = true
 		case <-ticker.C:
 		}
 		isDue, err := due()
@@ -261,7 +273,7 @@ func (m *Monitor) Watch(ctx context.Context, due func() (bool, error), report fu
 			return err
 		}
 		isFirst := last.IsZero()
-		if !isFirst && (time.Since(last) < watchEvery || !isDue) {
+		if !isFirst && !hurried && (time.Since(last) < watchEvery || !isDue) {
 			continue
 		}
 

@@ -163,7 +163,7 @@ func (s *Session) progress(now time.Time) pendingCheckpoint {
 	p := s.Publisher.Progress()
 	point := s.saved
 	point.Streams = p.Marks
-	point.WrittenAt = now
+	point.WrittenAt = s.checkpointTime(now)
 	point.Subjects = map[string][]string{}
 	for _, st := range s.o.Streams {
 		point.Subjects[st.Name] = st.StoredUnder()

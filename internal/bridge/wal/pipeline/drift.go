@@ -35,7 +35,8 @@ func (s *Session) watchDrift(work context.Context) error {
 			s.Log.Info("reconnecting, so that PostgreSQL sends the rows of an attached partition")
 			return false, ErrTablesChanged
 		}
-		return s.unverified(), nil
+		_, commitWaits := s.transformer.visibility.waiting() // it must not come to wait for the bridge
+		return s.unverified() || commitWaits, nil
 	}
 	return s.o.Postgres.Drift.Watch(work, due, func(err error) {
 		if err == nil {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 )
 
@@ -30,6 +31,9 @@ func (s *Session) ReadTables(ctx context.Context, sql *pgx.Conn) (err error) {
 	s.slot.From = planned.Since
 	if s.o.Tables.Reading.Cached {
 		s.receiver.attachChecks = make(chan attachCheck, 1)
+	}
+	if outboxsql.Major(sql) < 15 {
+		s.receiver.parts = outboxParts{first: map[uint32]decoder.LSN{}, checks: make(chan partsCheck, 1)}
 	}
 	if s.o.Tables.Skip {
 		s.slot.From = s.o.Tables.Reading.Began

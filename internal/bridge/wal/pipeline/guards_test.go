@@ -92,18 +92,18 @@ func TestALookUpIsVoidIfTheLinkHasDroppedAgain(t *testing.T) {
 	}
 }
 
-func TestNoRowIsSkippedAfterARestoreBeforeAGapIsRecorded(t *testing.T) {
+func TestNoRowIsSkippedAfterARestore(t *testing.T) {
 	f := newTestReceiver(t)
 	f.storedUpTo = event.Position{Timeline: 1, Commit: 100}
-	unrecorded := errors.New("the gap cannot be written")
-	f.recordSkipped = func(time.Time) error { return unrecorded }
+	restored := errors.New("PostgreSQL was restored")
+	f.rolledBack = func(time.Time) error { return restored }
 	begin := func(commit decoder.LSN, after time.Duration) error {
 		return f.Handle(&decoder.Message{Kind: decoder.KindBegin, Begin: decoder.Begin{FinalLSN: commit, CommitTime: f.storedBefore.Add(after)}}, 0)
 	}
 	if err := errors.Join(begin(50, -time.Second), begin(101, time.Second)); err != nil {
-		t.Errorf("a transaction that is sent again, or a new one, opens a gap: %v", err)
+		t.Errorf("a transaction that is sent again, or a new one, ends the session: %v", err)
 	}
-	if err := begin(50, time.Second); !errors.Is(err, unrecorded) {
+	if err := begin(50, time.Second); !errors.Is(err, restored) {
 		t.Errorf("a new transaction at a published position ends with %v", err)
 	}
 }

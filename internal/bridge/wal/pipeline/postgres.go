@@ -5,6 +5,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/drift"
+	"github.com/tidegate-cdc/tidegate/internal/geo/lookup"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -16,6 +17,15 @@ type Postgres struct {
 	WatchShutdown func(ctx context.Context, c slot.Config, began func()) error
 	Drift         Drift
 	Tables        TableWatcher
+	// Server may be nil if no commit waits for a standby, and no outbox has partitions.
+	Server Server
+}
+
+// Server answers what the replication stream does not show about its rows. It must behave as *drift.Monitor does.
+type Server interface {
+	MayWait(ctx context.Context, commit decoder.LSN) bool
+	Snapshot(context.Context, slot.Walsender) (*lookup.Snapshot, error)
+	IsAttached(ctx context.Context, table, part uint32) (bool, error)
 }
 
 // Replication is a replication connection. It must behave as *slot.Stream does.

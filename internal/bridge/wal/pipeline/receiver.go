@@ -46,12 +46,11 @@ type receiver struct {
 	storedUpTo event.Position
 	// storedBefore is a time before which all rows up to storedUpTo were committed.
 	storedBefore time.Time
-	// rolledBack is set once a transaction has arrived that committed after storedBefore, and yet has a position up to
-	// storedUpTo. PostgreSQL was then probably restored from a backup: see checkRollback.
-	rolledBack atomic.Bool
-	// recordSkipped records in NATS that the rows committed since a time may be missing. It is called after such a
-	// restore, because new rows with old positions are skipped as if they were stored.
-	recordSkipped func(since time.Time) error
+	// reachedStored is set once a transaction at or after storedUpTo has passed checkRollback.
+	reachedStored atomic.Bool
+	// rolledBack returns the error that ends the session because PostgreSQL was restored. since is the commit time of the
+	// first transaction that would be skipped.
+	rolledBack func(since time.Time) error
 
 	// Which table is which: see binding.go.
 
@@ -69,6 +68,8 @@ type receiver struct {
 	published source.PublishedTables
 	// bindings caches the result of bind, which says how to read a table's rows, by the table's OID.
 	bindings map[uint32]*tableBinding
+	// parts follows the partitions of outboxes: see detachedoutbox.go.
+	parts outboxParts
 
 	// Geometries that are taken from the WAL.
 
@@ -106,6 +107,8 @@ type receiver struct {
 	started atomic.Bool
 	// awaitsAttachCheck is true from a request on attachChecks until that request is answered.
 	awaitsAttachCheck atomic.Bool
+	// awaitsPartsCheck is the same for parts.checks.
+	awaitsPartsCheck atomic.Bool
 	// saturated is true while enough rows are ready to send. Reading more would only fill memory.
 	saturated atomic.Bool
 	budget    *inflight.Budget
@@ -135,6 +138,7 @@ func (r *receiver) Handle(m *decoder.Message, _ decoder.LSN) error {
 		if err := r.checkRollback(); err != nil {
 			return err
 		}
+		r.checkDeferredParts()
 		if r.renumbered != nil && r.renumbered.Has(r.at.Commit) {
 			r.at.Index = renumberedIndex
 		}
@@ -160,6 +164,7 @@ func (r *receiver) Handle(m *decoder.Message, _ decoder.LSN) error {
 	case decoder.KindRelation: // no need to keep it: each row points to its relation
 		r.described = [2]*decoder.Relation{r.described[1], m.Relation}
 		r.requestAttachCheck()
+		r.noteOutboxPart()
 	case decoder.KindOrigin, decoder.KindType:
 	}
 	return nil
@@ -246,7 +251,7 @@ func (r *receiver) Flush() {
 // The queues have limits of their own so that rows which wait for a geometry look-up cannot use up the budget. The
 // transformer would then have no memory for a look-up until all earlier rows are stored.
 func (r *receiver) Full() bool {
-	toldToPause := !r.started.Load() || r.awaitsAttachCheck.Load() || r.saturated.Load()
+	toldToPause := !r.started.Load() || r.awaitsAttachCheck.Load() || r.awaitsPartsCheck.Load() || r.saturated.Load()
 	if toldToPause {
 		return true
 	}

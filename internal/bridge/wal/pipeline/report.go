@@ -13,8 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 )
 
-// report updates metrics and health. The loop calls it at each tick. It also resets the back-off of sendLater, and requests copies after a
-// rollback.
+// report updates metrics and health. The loop calls it at each tick. It also resets the back-off of sendLater.
 func (s *Session) report(now time.Time) {
 	m, h := s.Resources.Metrics, s.health()
 	h.Beat()
@@ -44,13 +43,10 @@ func (s *Session) report(now time.Time) {
 		h.Clear(health.ProblemPublish)
 	}
 
-	s.reportRollback()
-	if l := s.transformer.Lookup; l != nil {
-		if why, waiting := l.Waiting(); waiting {
-			h.Report(health.ProblemLookup, why)
-		} else {
-			h.Clear(health.ProblemLookup)
-		}
+	if why, waiting := s.transformer.waiting(); waiting {
+		h.Report(health.ProblemLookup, why)
+	} else {
+		h.Clear(health.ProblemLookup)
 	}
 	if s.toPass != nil && s.hasProgressed(s.toPass, now) {
 		s.toPass = nil

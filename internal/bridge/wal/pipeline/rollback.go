@@ -4,35 +4,53 @@ import (
 	"context"
 	"time"
 
-	"github.com/nats-io/nuid"
-
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/accounting/unsent"
+	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
-	"github.com/tidegate-cdc/tidegate/internal/process/health"
+	"github.com/tidegate-cdc/tidegate/internal/incident"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
-	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
 )
 
-const (
-	rollbackWhy  = "PostgreSQL was probably restored: new transactions have positions that were published before, and their rows are skipped"
-	rollbackHint = "run tidegate recover, and restart the bridge; it then takes a new snapshot of each published table"
-)
-
-// checkRollback notices that the open transaction is younger than the checkpoint that covers it. This happens after data files were
-// restored with their slot and timeline, if the new WAL has outgrown the lost one. A clock that was set back looks the same, so the
-// bridge goes on. It waits for the record of a gap first, because the slot will not send the skipped rows again. It does so once in a
-// session, and its only error is a failure to record the gap.
+// checkRollback returns an error if the open transaction is younger than the checkpoint that covers it. This happens after data files were
+// restored with their slot and timeline, if the new WAL has outgrown the lost one. Its rows would be skipped as if they were stored.
+// A clock that was set back looks the same. history.Server.FindFork must find every transaction that fails here, or no recovery could
+// end the refusal.
 func (r *receiver) checkRollback() error {
-	if r.at.Compare(r.storedUpTo) > 0 || !r.begin.CommitTime.After(r.storedBefore) {
-		return nil
+	if r.at.Compare(r.storedUpTo) <= 0 && r.begin.CommitTime.After(r.storedBefore) {
+		return r.rolledBack(r.begin.CommitTime)
 	}
-	noticedBefore := r.rolledBack.Swap(true)
-	if noticedBefore {
-		return nil
+	if r.at.Commit >= r.storedUpTo.Commit && !r.reachedStored.Load() {
+		r.reachedStored.Store(true)
 	}
-	r.log.Error(rollbackWhy, "from", r.at.String(), "up_to", r.storedUpTo.String(), "hint", rollbackHint)
-	return r.recordSkipped(r.begin.CommitTime)
+	return nil
+}
+
+// checkpointTime returns the WrittenAt of the next checkpoint. That time is the only evidence of a rollback, so it stands still until
+// checkRollback has seen all that the session's first checkpoint covers. It still differs from the last one, which shows a new write.
+func (s *Session) checkpointTime(now time.Time) time.Time {
+	covered := s.receiver.storedUpTo
+	passed := covered.IsZero() || s.receiver.reachedStored.Load() || max(s.confirmed, s.tracker.confirmable) > covered.Commit
+	if passed || s.snapshot != nil {
+		return now
+	}
+	return s.saved.WrittenAt.Add(time.Microsecond)
+}
+
+// endAfterRollback records a gap, and returns the error that ends the process. It never returns nil.
+func (s *Session) endAfterRollback(ctx context.Context, since time.Time) error {
+	if err := s.recordSkipped(ctx, since); err != nil {
+		return err
+	}
+	return &exitcode.Error{
+		Code: exitcode.Drift,
+		Err: &history.DivergedError{
+			Source: s.sourceName(), W: s.receiver.storedUpTo,
+			Why: "PostgreSQL was probably restored: new transactions have positions that were published before",
+		},
+		Hint: incident.HistoryDiverged.Advice() + ". Was the database's disk restored? A clock that was set back looks the same, and needs the same step",
+	}
 }
 
 // recordSkipped opens a gap for the rows that were committed from a time until now. The transaction ids of the checkpoint belong to the
@@ -53,28 +71,5 @@ func (s *Session) recordSkipped(ctx context.Context, since time.Time) error {
 		return err
 	}
 	rows := unsent.Recorder{Source: s.source(), NATS: s.nats(), SQL: sql}
-	if err := rows.Doubt(ctx, s.source().Kept()); err != nil {
-		return err
-	}
-	return s.Resources.ShowGap(ctx)
-}
-
-// reportRollback reports a rollback, and has each table copied once, because its changes were skipped too.
-func (s *Session) reportRollback() {
-	if !s.receiver.rolledBack.Load() {
-		return
-	}
-	s.health().Degrade(health.ProblemRollback, rollbackWhy+"; "+rollbackHint)
-	if s.copiedAgain == nil {
-		s.copiedAgain = map[string]bool{}
-	}
-	for _, name := range s.source().TableNames() {
-		if s.copiedAgain[name] {
-			continue
-		}
-		s.copiedAgain[name] = true
-		s.RequestCopy(name, changes.Run{ID: nuid.Next(), Why: "PostgreSQL has gone back to an earlier state"}, func(refused string) {
-			s.copiedAgain[name] = refused == "" // otherwise the next report tries again
-		})
-	}
+	return rows.Doubt(ctx, s.source().Kept())
 }

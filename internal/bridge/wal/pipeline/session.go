@@ -82,9 +82,7 @@ type Session struct {
 	slot slot.Config
 	// withoutFeatures means that it leaves the features' publication out: see Options.FeaturesFrom.
 	withoutFeatures bool
-	// copiedAgain holds the tables whose copy reportRollback has requested.
-	copiedAgain map[string]bool
-	replication Replication
+	replication     Replication
 	// Walsender is the server process of this session, once it holds the slot.
 	Walsender slot.Walsender
 	// disconnected is closed when the replication connection has ended. Then another instance may hold the slot.
@@ -348,9 +346,10 @@ func (s *Session) prepare(ctx context.Context) (err error) {
 	if s.transformer.Lookup != nil {
 		s.in.LongAt = 2 * lookup.MostRows // a whole look-up, with a milestone after each row
 	}
+	s.transformer.visibility = visibility{server: s.o.Postgres.Server, walsender: s.Walsender, log: s.Log}
 	s.receiver.storedUpTo = s.saved.Position
 	s.receiver.storedBefore = history.CoveredBefore(&s.saved)
-	s.receiver.recordSkipped = func(since time.Time) error { return s.recordSkipped(ctx, since) }
+	s.receiver.rolledBack = func(since time.Time) error { return s.endAfterRollback(ctx, since) }
 	if s.saved.Overlaps {
 		s.transformer.SkipOverlap(s.WALEnd(), s.saved.ForeignUpTo, s.Log)
 	}
@@ -383,6 +382,9 @@ func (s *Session) publish(ctx context.Context, start func(func(context.Context) 
 	}
 	start(s.watchDrift)
 	start(s.watchStreams)
+	if s.receiver.parts.checks != nil {
+		start(s.watchOutboxParts)
+	}
 	if s.saved.Tables != nil {
 		start(s.watchTables)
 	}

@@ -120,26 +120,16 @@ func (f *tableReceiver) sendEveryKindOfChange() {
 	f.commit()
 }
 
-// recordingCopier records the changes and the requests that it gets. It refuses the first request.
+// recordingCopier counts the changes that it gets.
 type recordingCopier struct {
 	Copier
-	changed   int
-	requested []string
+	changed int
 }
 
 func (c *recordingCopier) Changed(*source.Outbox, uint32, *changes.Change) { c.changed++ }
 
 func (c *recordingCopier) Reached(_ decoder.LSN, pending []inflight.Item) []inflight.Item {
 	return pending
-}
-
-func (c *recordingCopier) Request(table string, _ changes.Run, answer func(string)) {
-	c.requested = append(c.requested, table)
-	if len(c.requested) == 1 {
-		answer("not now")
-	} else {
-		answer("")
-	}
 }
 
 func TestChangesOfTablesResumeAfterAnyPosition(t *testing.T) {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"maps"
-	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -128,18 +127,6 @@ func TestAPartitionThatIsDescribedAgainIsPublishedOnlyIfItIsStillAttached(t *tes
 				t.Errorf("after the answer %+v, the problem is %q", c.watcher, problem)
 			}
 		})
-	}
-}
-
-func TestEveryTableIsCopiedOnceAfterARollback(t *testing.T) {
-	f, copier := newTableReceiver(t), &recordingCopier{}
-	f.copier = copier
-	f.rolledBack.Store(true)
-	for range 3 {
-		f.session.reportRollback()
-	}
-	if !slices.Equal(copier.requested, []string{"public.piers", "public.buoys", "public.piers"}) {
-		t.Errorf("requested %q; only the first request was refused", copier.requested)
 	}
 }
 

@@ -3,6 +3,7 @@ package pipeline
 import (
 	"context"
 	"sync/atomic"
+	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
@@ -17,6 +18,7 @@ type transformer struct {
 	// The two kinds wait apart, because a requested row may have to be parked, for which only a release makes room.
 	released, requested lateRows
 	budget              *inflight.Budget
+	visibility          visibility
 }
 
 // lateRows are the late rows of one kind.
@@ -50,11 +52,45 @@ func (t *transformer) run(ctx context.Context) error {
 			err = t.passOutOfOrder(ctx)
 		case <-t.in.Ready:
 			items = t.in.Take(items)
-			err = t.pass(ctx, items)
+			err = t.passVisible(ctx, items)
 		}
 		if err != nil {
 			return err
 		}
+	}
+}
+
+// passVisible passes items on as their commits become visible. Late rows are processed while it waits.
+func (t *transformer) passVisible(ctx context.Context, items []inflight.Item) error {
+	for len(items) > 0 {
+		n := t.visibility.passable(ctx, items)
+		err := t.pass(ctx, items[:n])
+		if n == 0 {
+			err = t.pause(ctx, t.visibility.delay())
+		}
+		if err != nil {
+			return err
+		}
+		items = items[n:]
+	}
+	return nil
+}
+
+// waiting returns for what in PostgreSQL the transformer waits, and whether it does. Any goroutine may call it.
+func (t *transformer) waiting() (why string, waits bool) {
+	if why, waits = t.visibility.waiting(); waits || t.Lookup == nil {
+		return why, waits
+	}
+	return t.Lookup.Waiting()
+}
+
+// pause waits, and then processes the late rows.
+func (t *transformer) pause(ctx context.Context, delay time.Duration) error {
+	select {
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-time.After(delay):
+		return t.passOutOfOrder(ctx)
 	}
 }
 

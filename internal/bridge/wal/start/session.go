@@ -138,7 +138,7 @@ func (s *Starter) sessionOptions(next pipeline.StartMode, found *findings, strea
 		Parker:       parker.New,
 		OldRows:      s.watched(oldrows.CopyAll),
 		ReplayOnly:   s.replayOnly(),
-		Postgres:     pipeline.Postgres{Connect: found.connectSlot, WatchShutdown: watchShutdown, Drift: s.drift, Tables: s.tableWatcher},
+		Postgres:     pipeline.Postgres{Connect: found.connectSlot, WatchShutdown: watchShutdown, Drift: s.drift, Tables: s.tableWatcher, Server: s.drift},
 	}
 	if s.replayKeepsSlot(found) {
 		o.OldRows = s.watched(s.replayOptions().LeaveGapOpen)
