@@ -199,7 +199,6 @@ func (w *week) readings(refusal string) []reading {
 		{`as ([\w' ]+), run: ((?:` + statement + `(?:[^;.\n]|\.\S)+;? ?)+)`, w.runAsNamed}, // up to the end of the sentence
 		{`raise max_\w+|set the parameter`, func(*string, []string) error { return errOutOfReach }},
 		{`postgres\.replication_url`, w.connectDirectly},
-		{`streams\[\d*\]\.replicas(?::| to) (\d)`, w.setReplicas},
 		{`source\.kind: poll`, w.pollInstead},
 		{`run the output of tidegate init --sql`, func(*string, []string) error { w.do(w.grants); return nil }},
 		{`.*repeat your first tidegate init with.*`, func(line *string, advice []string) error {

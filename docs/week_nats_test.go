@@ -73,17 +73,6 @@ func (w *week) save(file, content string) {
 	}
 }
 
-// setReplicas follows the advice for an account that has no tier for the configured number.
-func (w *week) setReplicas(_ *string, number []string) error {
-	if w.nats.InitLogsIn {
-		return errors.New("init has seen the account, and chosen a number without a tier")
-	}
-	file := filepath.Join(w.sh.dir, "tidegate.yaml")
-	const stream = "\n  - name: OUTBOX\n"
-	w.save(file, strings.Replace(read(w.t, file), stream, stream+"    replicas: "+number[1]+"\n", 1))
-	return nil
-}
-
 // checkReplicas fails unless a cluster has three replicas of the stream and of each bucket.
 func (w *week) checkReplicas() {
 	want := 1

@@ -83,7 +83,7 @@ func TestOwnerOfAnotherStreamIsJudgedByItsWholeRow(t *testing.T) {
 
 func TestRemovalOfIDsGoesRoundTheWholeTable(t *testing.T) {
 	c := quietConsumer(answeringStore{answer: func() string { return "0 2500" }}) // removed ids, and blocks
-	c.clean = time.Minute
+	c.clean, c.cfg.KeepIDs = time.Minute, time.Hour
 	s := &session{Consumer: c, keepIDs: time.Hour, queue: newQueue(streamPlace{}, 1)}
 	for _, want := range []int64{1000, 2000, 0} {
 		succeed(t, s.removeIDs(t.Context()))

@@ -90,6 +90,7 @@ func TestWhenOldIDsAreRemoved(t *testing.T) {
 	for position, want := range map[uint64]int{4: 0, 5: 1} {
 		store := &countingStore{}
 		c := &Consumer{store: store, log: slog.New(slog.DiscardHandler)}
+		c.stats.maxAge.Store(int64(time.Hour))
 		s := &session{Consumer: c.UseShortIntervals(), keepIDs: time.Hour, until: 5, queue: newQueue(streamPlace{seq: position}, 1)}
 		if err := s.removeIDs(t.Context()); err != nil || store.statements != want {
 			t.Errorf("at sequence %d of 5: %d statements, want %d: %v", position, store.statements, want, err)
@@ -107,9 +108,27 @@ func TestASweepSelectsWhatTheServerWould(t *testing.T) {
 	}
 }
 
+func TestHowLongIDsAreKept(t *testing.T) {
+	const day = 24 * time.Hour
+	for _, c := range []struct{ keepIDs, maxAge, want time.Duration }{
+		{0, 0, 0},
+		{time.Hour, 0, 8 * day},
+		{30 * day, 0, 30 * day},
+		{0, 7 * day, 8 * day},
+		{time.Hour, day, 2 * day},
+		{30 * day, day, 30 * day},
+	} {
+		consumer := &Consumer{cfg: Config{KeepIDs: c.keepIDs}, tuning: tuning{leastKeep: 8 * day}}
+		if got := consumer.idLifetime(c.maxAge); got != c.want {
+			t.Errorf("%+v: ids are kept for %s", c, got)
+		}
+	}
+}
+
 func TestIDsStayWithoutALimitAndWhileAnyEventIsUnfinished(t *testing.T) {
 	for name, change := range map[string]func(*session){
 		"no limit":       func(s *session) { s.keepIDs = 0 },
+		"a lifted limit": func(s *session) { s.stats.maxAge.Store(0) },
 		"a queued event": func(s *session) { s.queue.tryAdd(&Event{}) },
 		"a slow partition": func(s *session) {
 			s.share = &share{}
@@ -118,6 +137,7 @@ func TestIDsStayWithoutALimitAndWhileAnyEventIsUnfinished(t *testing.T) {
 	} {
 		store := &countingStore{}
 		c := &Consumer{store: store, log: slog.New(slog.DiscardHandler)}
+		c.stats.maxAge.Store(int64(time.Hour))
 		s := &session{Consumer: c.UseShortIntervals(), keepIDs: time.Hour, until: 5, queue: newQueue(streamPlace{seq: 4}, 1)}
 		s.seen.Store(5)
 		change(s)

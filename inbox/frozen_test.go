@@ -50,7 +50,7 @@ const recordWrites = `
 func TestNoWriteKeepsItsLocksForAFrozenInstance(t *testing.T) {
 	t.Parallel()
 	e := newEnv(t, jetstream.StreamConfig{})
-	testkit.Exec(t, e.url, "INSERT INTO tidegate_inbox.processed VALUES ('billing', 'old', now() - interval '1 day')")
+	testkit.Exec(t, e.url, "INSERT INTO tidegate_inbox.processed VALUES ('billing', 'old', now() - interval '9 days')")
 	testkit.Exec(t, e.url, recordWrites)
 	c := e.consumer(t, inbox.Config{KeepIDs: time.Hour}, func(ctx context.Context, tx pgx.Tx, event *inbox.Event) error {
 		if event.Version == 1 {

@@ -73,7 +73,7 @@ type Config struct {
 	StartTime     time.Time
 	// KeepIDs is the shortest time for which the ids of events are kept. An event that is published again after its id was
 	// removed is applied again. Ids are always kept for the stream's max_age plus a day. If the stream has no max_age, the
-	// default is to keep them without limit.
+	// default is to keep them without limit, and they are always kept for eight days.
 	KeepIDs time.Duration
 	// Logger receives the log. Default: slog.Default().
 	Logger *slog.Logger
@@ -127,6 +127,9 @@ type tuning struct {
 	watch time.Duration
 	// clean is how often old ids are removed.
 	clean time.Duration
+	// leastKeep is how long ids are kept at least if the stream has no max_age. The outbox then keeps its rows that long, and a recovery may
+	// publish them again.
+	leastKeep time.Duration
 	// pause is the delay before the second attempt of a failed event.
 	pause time.Duration
 	// silence is how long the stream may send nothing before it is read through another JetStream consumer.
@@ -200,6 +203,7 @@ func New(js jetstream.JetStream, store Store, cfg Config) (*Consumer, error) {
 			grace:       30 * time.Second,
 			watch:       5 * time.Second,
 			clean:       time.Minute,
+			leastKeep:   8 * 24 * time.Hour,
 			pause:       time.Second,
 			silence:     2 * time.Second,
 			maxBlocking: 5 * time.Second,

@@ -105,7 +105,9 @@ func TestIDsBeyondTheSavedPositionAreKept(t *testing.T) {
 		cfg.KeepIDs = time.Millisecond
 		handle, open := holding()
 		defer open()
-		start(t, e.member(t, cfg, handle))
+		c := e.member(t, cfg, handle)
+		c.SetLeastKeep(0)
+		start(t, c)
 		e.publish(t, message("b", 1))
 		e.waitTrue(t, "SELECT EXISTS (SELECT FROM tidegate_inbox.reader WHERE seq = 1)")
 		e.publish(t, message("a", 1), message("b", 2))

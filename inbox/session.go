@@ -26,7 +26,7 @@ type session struct {
 	// until is the stream's last sequence when the session began.
 	until uint64
 	queue *queue
-	// keepIDs is how long the ids of events are kept. 0 means no limit.
+	// keepIDs is how long the ids of events are kept, by the stream's max_age when the session began. 0 means no limit.
 	keepIDs time.Duration
 	// block is the block of the table processed at which removeIDs continues.
 	block int64
@@ -247,10 +247,16 @@ func (s *session) removeIDs(ctx context.Context) error {
 	if s.keepIDs == 0 || !finished || s.share.behind(min(s.until, s.queue.position().seq)) {
 		return nil
 	}
+	keep := s.idLifetime(time.Duration(s.stats.maxAge.Load())) // max_age may have been raised or lifted since
+	if keep == 0 {
+		return nil
+	}
+	keep = max(keep, s.keepIDs)
+
 	const least = 1000
 	var removed, blocks int64
 	next := s.block + max(least, s.blocks/int64(24*time.Hour/s.clean))
-	err := query(ctx, s.store, []any{&removed, &blocks}, removeSQL, s.cfg.Name, s.keepIDs.Milliseconds(), tid(s.block), tid(next))
+	err := query(ctx, s.store, []any{&removed, &blocks}, removeSQL, s.cfg.Name, keep.Milliseconds(), tid(s.block), tid(next))
 	if err != nil {
 		s.log.Warn("remove old ids", "error", err)
 		return nil

@@ -243,7 +243,7 @@ func TestOldIDsAreRemovedWithPartitions(t *testing.T) {
 	start(t, second)
 	waitShares(t, []int{2, 2}, first, second)
 	e.wantVersions(t, 1)
-	testkit.Exec(t, e.url, "UPDATE tidegate_inbox.processed SET at = at - interval '2 h'")
+	testkit.Exec(t, e.url, "UPDATE tidegate_inbox.processed SET at = at - interval '9 days'")
 	testkit.Eventually(t, time.Minute, func() bool {
 		return testkit.Value[int](t, e.url, "SELECT count(*) FROM tidegate_inbox.processed") == 0
 	}, "the ids are removed")

@@ -30,6 +30,17 @@ func streamID(info *jetstream.StreamInfo) string {
 // dropped returns the sequence of the last message before the stream's first one, or 0.
 func dropped(info *jetstream.StreamInfo) uint64 { return max(info.State.FirstSeq, 1) - 1 }
 
+// idLifetime returns how long the ids of events are kept beside a stream with this max_age, or 0 for no limit.
+func (c *Consumer) idLifetime(maxAge time.Duration) time.Duration {
+	switch {
+	case maxAge > 0:
+		return max(c.cfg.KeepIDs, maxAge+24*time.Hour)
+	case c.cfg.KeepIDs > 0:
+		return max(c.cfg.KeepIDs, c.leastKeep)
+	}
+	return 0
+}
+
 // lookUp asks NATS for the stream and its present state. A retention other than limits is a *configError.
 func (c *Consumer) lookUp(ctx context.Context) (jetstream.Stream, *jetstream.StreamInfo, error) {
 	ctx, cancel := context.WithTimeout(ctx, natsTimeout)
@@ -135,10 +146,7 @@ func (s *session) open(ctx context.Context) error {
 	}
 	s.stream = stream
 	s.until = info.State.LastSeq
-	s.keepIDs = s.cfg.KeepIDs
-	if info.Config.MaxAge > 0 {
-		s.keepIDs = max(s.keepIDs, info.Config.MaxAge+24*time.Hour)
-	}
+	s.keepIDs = s.idLifetime(info.Config.MaxAge)
 	done, seen := s.lease.done, s.lease.seen
 	same, err := s.unchanged(ctx, s.stream, done)
 	if err != nil {

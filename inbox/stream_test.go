@@ -314,15 +314,16 @@ func TestVersionsCanRestart(t *testing.T) {
 	e.waitApplied(t, "a", 8, 9, 2, 3, 1)
 }
 
+// Without a max_age, ids stay for eight days even if KeepIDs is shorter.
 func TestOldIDsAreRemoved(t *testing.T) {
 	t.Parallel()
 	e := newEnv(t, jetstream.StreamConfig{})
 	start(t, e.consumer(t, inbox.Config{KeepIDs: time.Hour}, record))
 	e.publish(t, message("a", 1))
 	e.waitApplied(t, "a", 1)
-	testkit.Exec(t, e.url, "INSERT INTO tidegate_inbox.processed VALUES ('billing', 'young', now() - interval '50 min')")
-	testkit.Exec(t, e.url, "INSERT INTO tidegate_inbox.processed VALUES ('other', 'old', now() - interval '2 hours')")
-	testkit.Exec(t, e.url, "INSERT INTO tidegate_inbox.processed SELECT 'billing', 'old' || n, now() - interval '70 min' FROM generate_series(1, 10000) n")
+	testkit.Exec(t, e.url, "INSERT INTO tidegate_inbox.processed VALUES ('billing', 'young', now() - interval '191 hours')")
+	testkit.Exec(t, e.url, "INSERT INTO tidegate_inbox.processed VALUES ('other', 'old', now() - interval '10 days')")
+	testkit.Exec(t, e.url, "INSERT INTO tidegate_inbox.processed SELECT 'billing', 'old' || n, now() - interval '193 hours' FROM generate_series(1, 10000) n")
 	e.waitTrue(t, "SELECT count(*) <= 3 FROM tidegate_inbox.processed")
 	left := testkit.Value[string](t, e.url, "SELECT string_agg(msg_id, ' ' ORDER BY at) FROM tidegate_inbox.processed")
 	if want := "old young app/public.outbox/a-1"; left != want {

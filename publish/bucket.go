@@ -21,7 +21,8 @@ const ParkedStream = "KV_" + ParkedBucket
 
 // EnsureParkedBucket opens the bucket, and creates it if it does not exist. named means that a checkpoint records entries in the
 // bucket. If the bucket is then missing, it was lost: it is not created again, and the error is a *LostError. ordered.Publisher
-// can write to the result as to any stream. prefixes are the first parts of the keys that the caller writes.
+// can write to the result as to any stream. prefixes are the first parts of the keys that the caller writes. replicas is as in
+// StreamConfig.
 func (c *Conn) EnsureParkedBucket(ctx context.Context, replicas int, named bool, prefixes ...string) (*Stream, error) {
 	look := c.streamInfo
 	if named {
@@ -31,7 +32,7 @@ func (c *Conn) EnsureParkedBucket(ctx context.Context, replicas int, named bool,
 	if errors.Is(err, jetstream.ErrStreamNotFound) && !named {
 		err = c.createBucket(ctx, jetstream.KeyValueConfig{
 			Bucket: ParkedBucket, Description: "tidegate: rows that cannot be published, and requests about them",
-			Replicas: max(replicas, 1), Storage: jetstream.FileStorage, MaxBytes: c.parkedBytes,
+			Replicas: replicas, Storage: jetstream.FileStorage, MaxBytes: c.parkedBytes,
 		})
 	}
 	if err != nil && !errors.Is(err, jetstream.ErrStreamNotFound) {

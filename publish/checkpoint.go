@@ -89,6 +89,14 @@ func (cp *Checkpoint) Newest(stream string) uint64 {
 	return max(cp.Streams[stream].Seq, cp.Fingerprints[stream].Seq)
 }
 
+// MaxAge returns the max_age that a stream had at its last check. It is 0 if there was no limit, or if none is known. cp may be nil.
+func (cp *Checkpoint) MaxAge(stream string) time.Duration {
+	if cp == nil {
+		return 0
+	}
+	return cp.Fingerprints[stream].MaxAge
+}
+
 // Identity identifies the slot to which a source's outbox positions belong. A database that was restored from a dump has another
 // identity. A physical copy, such as a promoted standby, has the same.
 type Identity struct {

@@ -32,14 +32,14 @@ type Checkpoints struct {
 	known *Checkpoint
 }
 
-// OpenCheckpoints opens the bucket. If it does not exist, it is created with replicas and storage.
+// OpenCheckpoints opens the bucket. If it does not exist, it is created with storage, and with replicas as in StreamConfig.
 func OpenCheckpoints(ctx context.Context, c *Conn, replicas int, storage jetstream.StorageType) (*Checkpoints, error) {
 	kv, err := c.js.KeyValue(ctx, Bucket)
 	if errors.Is(err, jetstream.ErrBucketNotFound) {
 		err = c.createBucket(ctx, jetstream.KeyValueConfig{
 			Bucket:      Bucket,
 			Description: "tidegate: the checkpoint of each source",
-			Replicas:    max(replicas, 1),
+			Replicas:    replicas,
 			Storage:     storage,
 			MaxBytes:    c.checkpointsBytes,
 		})

@@ -25,7 +25,8 @@ import (
 type StreamConfig struct {
 	Name string
 	// Create allows the bridge to create the stream if it does not exist, and to add missing subjects.
-	Create          bool
+	Create bool
+	// Replicas is 0 to choose the number: three if NATS has room for them.
 	Replicas        int
 	MaxAge          time.Duration
 	DuplicateWindow time.Duration
@@ -111,8 +112,8 @@ func (c *Conn) makeStream(ctx context.Context, s StreamConfig, subjects []string
 	}
 	config := s.made(widen(nil, subjects...))
 	config.AllowDirect = c.BehindLeaf() // see getMsg
-	err := c.createSized(ctx, s.Name, config.Replicas, s.MaxBytes, func(size int64) error {
-		config.MaxBytes = size
+	err := c.createFitting(ctx, s.Name, s.Replicas, s.MaxBytes, func(replicas int, size int64) error {
+		config.Replicas, config.MaxBytes = replicas, size
 		_, err := c.js.CreateStream(ctx, config)
 		return err
 	})

@@ -29,6 +29,13 @@ func sizingOf(stream string) sizing {
 	return sizing{"streams[].max_bytes", 1 << 30, 4}
 }
 
+// createFitting calls create with a number of replicas and a size. It chooses each that is 0: see createReplicated and createSized.
+func (c *Conn) createFitting(ctx context.Context, stream string, replicas int, size int64, create func(replicas int, size int64) error) error {
+	return c.createReplicated(ctx, stream, replicas, func(replicas int) error {
+		return c.createSized(ctx, stream, replicas, size, func(size int64) error { return create(replicas, size) })
+	})
+}
+
 // createSized calls create with size. If the account refuses a stream without a size, it calls it again with one that fits.
 func (c *Conn) createSized(ctx context.Context, stream string, replicas int, size int64, create func(size int64) error) error {
 	if err := create(size); !hasCode(err, codeMaxBytesRequired) {
@@ -73,14 +80,15 @@ func (c *Conn) explainTier(ctx context.Context, stream string, replicas int, err
 func (c *Conn) createBucket(ctx context.Context, bucket jetstream.KeyValueConfig) error {
 	for _, name := range c.streams {
 		info, err := c.streamInfo(ctx, name)
-		if err == nil {
-			bucket.Replicas = max(bucket.Replicas, info.config.Replicas)
-		} else if !errors.Is(err, jetstream.ErrStreamNotFound) {
+		if err != nil && !errors.Is(err, jetstream.ErrStreamNotFound) {
 			return err
 		}
+		if err == nil && info.config.Replicas > 1 { // beside a single replica, 0 still leaves the choice
+			bucket.Replicas = max(bucket.Replicas, info.config.Replicas)
+		}
 	}
-	err := c.createSized(ctx, "KV_"+bucket.Bucket, bucket.Replicas, bucket.MaxBytes, func(size int64) error {
-		bucket.MaxBytes = size
+	err := c.createFitting(ctx, "KV_"+bucket.Bucket, bucket.Replicas, bucket.MaxBytes, func(replicas int, size int64) error {
+		bucket.Replicas, bucket.MaxBytes = replicas, size
 		_, err := c.js.CreateKeyValue(ctx, bucket)
 		return err
 	})

@@ -259,7 +259,7 @@ func (e *environment) createStream(ctx context.Context, replicas int) error {
 		return err
 	}
 	defer conn.Close()
-	defaults := publish.StreamConfig{Name: streamName, Create: true, Replicas: replicas, MaxAge: 7 * 24 * time.Hour, DuplicateWindow: 2 * time.Minute}
+	defaults := publish.StreamConfig{Name: streamName, Create: true, Replicas: replicas, DuplicateWindow: 2 * time.Minute}
 	bounded, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	err = poll(bounded, "create stream", e.servers[0], func() (bool, error) {

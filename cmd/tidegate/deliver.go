@@ -101,7 +101,7 @@ func addDeliverFlags(cmd *cobra.Command) *deliverFlags {
 	flags.IntVar(&in.Partitions, "partitions", 0, "parts that the instances share (default: one instance is active)")
 	flags.IntVar(&in.Attempts, "attempts", 16, "attempts before a parked event waits for you")
 	flags.IntVar(&in.MaxParked, "max-parked", 10_000, "parked and waiting events at which reading stops")
-	flags.DurationVar(&in.KeepIDs, "keep-ids", 0, "shortest time for which ids are kept (default: the stream's max_age and a day)")
+	flags.DurationVar(&in.KeepIDs, "keep-ids", 0, "shortest time for which ids are kept (default: no limit, or the stream's max_age and a day)")
 	return f
 }
 

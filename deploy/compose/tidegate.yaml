@@ -5,7 +5,7 @@ postgres:
 slot:
   snapshot: publish # rows written before the first start
 streams:
-  - {name: OUTBOX, max_age: 168h}
+  - {name: OUTBOX} # keeps every event; max_age limits that
 outboxes:
   - table: public.outbox
     subject: "outbox.{aggregate_type}.{aggregate_id}"

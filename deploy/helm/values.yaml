@@ -27,7 +27,7 @@ config:
     name: app
     kind: wal # poll: no slot is needed. See also monitor.withPolling
   streams:
-    - {name: OUTBOX, replicas: 1} # a single NATS server; 3 needs a cluster of three
+    - {name: OUTBOX} # keeps every event unless you set max_age; has three replicas on a cluster of three
   nats:
     url: nats://nats:4222 # left out if you set url_file or context
     # creds_file: /etc/tidegate-secrets/nats.creds

@@ -118,9 +118,12 @@ func (l *loader) checkPoll(c *Config) {
 	}
 }
 
+// leastKeep is the shortest retention.keep beside a stream whose max_age is not given. It leaves a week to notice a loss, and a day to repair it.
+const leastKeep = 192 * time.Hour
+
 // checkRetention requires that rows are kept longer than the stream keeps their messages. Rows that are gone from both can
 // neither be compared nor published again.
-// A stream without max_age sets no bound. Each other stream can add a problem of its own to retention.keep.
+// Only max_age: 0 sets no bound. Each other stream can add a problem of its own to retention.keep.
 func (l *loader) checkRetention(c *Config) {
 	const margin = 24 * time.Hour
 	keep := c.Retention.Keep
@@ -128,9 +131,13 @@ func (l *loader) checkRetention(c *Config) {
 	l.require(c.Retention.Batch >= 1, "retention.batch", "is less than 1", "write at least 1; the default is 500")
 
 	for i, s := range c.Streams {
-		least := s.MaxAge + margin
-		if keep > 0 && s.MaxAge > 0 && keep < least {
-			path := fmt.Sprintf("streams[%d].max_age", i)
+		path := fmt.Sprintf("streams[%d].max_age", i)
+		switch least := s.MaxAge + margin; {
+		case keep <= 0:
+		case !s.HasMaxAge() && keep < leastKeep:
+			l.addProblem("retention.keep", fmt.Sprintf("is less than %s, and %s is not set", formatDuration(leastKeep), path),
+				"write at least "+formatDuration(leastKeep)+", or set "+path+" to at least 24h less than retention.keep")
+		case s.MaxAge > 0 && keep < least:
 			l.addProblem("retention.keep", fmt.Sprintf("is less than %s (%s) plus 24h", path, formatDuration(s.MaxAge)),
 				"write at least "+formatDuration(least)+", or lower "+path)
 		}

@@ -25,7 +25,7 @@ func (l *loader) checkStreams(c *Config) {
 		names[s.Name] = i
 		l.require(l.isUsed(c, s.Name), path+"name", "is not used by any outbox", "remove the stream, or name it in the outbox that publishes to it")
 
-		l.require(s.Replicas >= 1 && s.Replicas <= 5, path+"replicas", "is not between 1 and 5", "write 1, or 3 on a cluster")
+		l.require(!l.isGiven(path+"replicas") || s.Replicas >= 1 && s.Replicas <= 5, path+"replicas", "is not between 1 and 5", "write 1, or 3 on a cluster")
 		l.checkMaxBytes(path+"max_bytes", s.MaxBytes)
 		for _, subject := range s.Subjects {
 			isWellFormed := matches(`^[^\s.*>$][^\s.*>]*(\.([^\s.*>]+|\*))*(\.>)?$`, subject)

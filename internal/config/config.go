@@ -87,13 +87,18 @@ type Slot struct {
 type Stream struct {
 	Name            string        `key:"name"`
 	Create          bool          `key:"create"`
-	Replicas        int           `key:"replicas"`
-	MaxAge          time.Duration `key:"max_age"`   // 0: no limit
+	Replicas        int           `key:"replicas"`  // 0: not given
+	MaxAge          time.Duration `key:"max_age"`   // 0: no limit, or not given
 	MaxBytes        int64         `key:"max_bytes"` // 0: not given
 	DuplicateWindow time.Duration `key:"duplicate_window"`
 	Batches         bool          `key:"batches"`
 	Subjects        []string      `key:"subjects"` // empty: derived from the outboxes
+
+	hasMaxAge bool
 }
+
+// HasMaxAge reports whether max_age is given, perhaps as 0. Otherwise the stream's present or former limit is accepted.
+func (s Stream) HasMaxAge() bool { return s.hasMaxAge }
 
 // Outbox is an outbox table and where its rows go. Feature, Geometry, the H3 fields and Tiles apply only to kind feature.
 type Outbox struct {

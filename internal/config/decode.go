@@ -56,6 +56,8 @@ func (l *loader) set(path string, field reflect.Value) {
 		l.setEntries(path, field)
 	case isGroup && key.isField(): // setFields reads it, when the outbox's kind is known
 	case key.Path == orderBy && given.raw == "": // no column, not one with an empty name
+	case (key.Path == replicas || key.Path == maxAge) && given.raw == "": // no value stands for these defaults, so they are not shown
+		delete(l.values, path)
 	case key.Path == tableColumns:
 		l.setTableColumns(path, field)
 	default:
@@ -150,6 +152,10 @@ func (l *loader) derive(cfg *Config) {
 	}
 	if cfg.followsFeatures() {
 		l.setDefault("slot.features_publication", &cfg.Slot.FeaturesPublication, cfg.Slot.Publication+"_features", "default, from slot.publication")
+	}
+
+	for i := range cfg.Streams {
+		cfg.Streams[i].hasMaxAge = l.isGiven(fmt.Sprintf("streams[%d].max_age", i))
 	}
 
 	l.deriveTables(cfg)

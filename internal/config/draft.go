@@ -118,10 +118,13 @@ const (
 )
 
 const shortHead = `# Written by "tidegate init". docs/configuration.md explains every key, and so does the file of "tidegate init --annotated".
-`
+` + limitsHead
 
 const annotatedHead = `# Written by "tidegate init". Commented-out keys show their defaults; docs/configuration.md explains every key.
 # Each key is also an environment variable: TIDEGATE_SLOT_NAME sets slot.name. "tidegate config check" lists all problems.
+` + limitsHead
+
+const limitsHead = `# By default a new stream and the outbox keep every event. To limit both, set streams[].max_age and retention.keep: see docs/maintenance.md.
 `
 
 // draftPage is the file while it is being written.

@@ -91,6 +91,8 @@ func valueSchema(k Key) schema {
 		return ofType("object", "null").with("additionalProperties", anyOf(field, scalarOr()))
 	case k.field == reflect.TypeFor[map[string][]string]():
 		return ofType("object", "null").with("additionalProperties", literals)
+	case k.Path == replicas || k.Path == maxAge:
+		return anyOf(formSchema(typeName(k.field)), ofType("string").matching(""))
 	case k.Path == pending:
 		return literals
 	case strings.HasPrefix(k.Path, "outboxes[].published."):

@@ -36,8 +36,10 @@ const (
 	envPrefix  = "TIDEGATE_"
 	fileSuffix = "_file" // suffix of a key that names the file with a secret
 
-	orderBy = "outboxes[].order_by"
-	pending = "outboxes[].published.pending"
+	replicas = "streams[].replicas"
+	maxAge   = "streams[].max_age"
+	orderBy  = "outboxes[].order_by"
+	pending  = "outboxes[].published.pending"
 
 	eventSubject   = "outbox.{aggregate_type}.{aggregate_id}"
 	featureSubject = "geo.{collection}.{event_type}.{h3}"
@@ -91,8 +93,10 @@ func Keys() []Key {
 		{Path: "streams[].create", Default: "true", Doc: "Create the stream if it does not exist, and add missing subjects. Subjects are never removed, and the stream is never deleted."},
 		{Path: "streams[].subjects", Default: "[]", Doc: "" +
 			"The stream's subjects, such as `[shop.>]`. Required if a subject template begins with a placeholder. Default: derived from the templates."},
-		{Path: "streams[].replicas", Default: "1", Doc: "Replicas of a stream that tidegate creates: 1 to 5."},
-		{Path: "streams[].max_age", Default: "168h", Doc: "How long a stream that tidegate creates keeps messages. 0: no limit."},
+		{Path: replicas, Doc: "Replicas of a stream that tidegate creates: 1 to 5. Default: 3 if the servers and the account have room for them, and otherwise 1."},
+		{Path: maxAge, Doc: "" +
+			"How long a stream that tidegate creates keeps messages, read or not. 0: no limit. Default: a new stream has no limit, and a stream " +
+			"that is created again after a loss gets the limit that was recorded for it."},
 		{Path: "streams[].max_bytes", Doc: "The size of a stream that tidegate creates. While it is full, events wait in PostgreSQL. Default: no limit, or up to 1GiB if the account requires a size."},
 		{Path: "streams[].duplicate_window", Default: "2m", Doc: "The duplicate window (deduplication by `Nats-Msg-Id`) of a stream that tidegate creates; at most `max_age`."},
 		{Path: "streams[].batches", Default: "true", Doc: "Send events in atomic batches where that is faster, if the stream allows them. Turn it off if another stream takes the same subjects, as through an account import: that stream would refuse these events."},
@@ -235,7 +239,7 @@ func Keys() []Key {
 		{Path: "park.max_bytes", Doc: "The size of the bucket of parked rows, when tidegate creates it. Default: no limit, or up to 256MiB if the account requires a size."},
 
 		{Path: "retention.keep", Default: "0", Doc: "" +
-			"How long published rows stay in the table until `tidegate maintain` deletes them; at least the stream's `max_age` plus 24h. 0: they " +
+			"How long published rows stay in the table until `tidegate maintain` deletes them; at least `streams[].max_age` plus 24h, or 192h if that is not set. 0: they " +
 			"are never deleted."},
 		{Path: "retention.batch", Default: "500", Doc: "How many rows `tidegate maintain` deletes in one transaction."},
 

@@ -67,7 +67,7 @@ func TestEmptyFileLoadsTheDefaults(t *testing.T) {
 	if cfg.Source.Name != "shop" || cfg.Slot.Name != "tidegate" || !cfg.Slot.Create || cfg.Slot.HeartbeatInterval != 10*time.Second {
 		t.Errorf("source and slot: %+v %+v", cfg.Source, cfg.Slot)
 	}
-	stream := config.Stream{Name: "OUTBOX", Create: true, Replicas: 1, MaxAge: 168 * time.Hour, DuplicateWindow: 2 * time.Minute, Batches: true}
+	stream := config.Stream{Name: "OUTBOX", Create: true, DuplicateWindow: 2 * time.Minute, Batches: true}
 	if len(cfg.Streams) != 1 || !reflect.DeepEqual(cfg.Streams[0], stream) {
 		t.Errorf("streams: %+v", cfg.Streams)
 	}
@@ -261,4 +261,20 @@ func TestSourceIsNamedAfterTheDatabase(t *testing.T) {
 	if cfg.Source.Name != "eu-1" {
 		t.Errorf("%q", cfg.Source.Name)
 	}
+}
+
+func TestAnUnsetMaxAgeDiffersFromZero(t *testing.T) {
+	for given, want := range map[string]bool{"": false, `, max_age: ""`: false, ", max_age: 0": true, ", max_age: 0s": true} {
+		cfg, _ := mustLoad(t, "streams: [{name: OUTBOX"+given+"}]")
+		if s := cfg.Streams[0]; s.MaxAge != 0 || s.HasMaxAge() != want {
+			t.Errorf("%q: max_age is %s, and counts as given: %t", given, s.MaxAge, s.HasMaxAge())
+		}
+	}
+}
+
+// Each of these was accepted while max_age had a default of a week.
+func TestRetentionsThatAreLongEnough(t *testing.T) {
+	mustLoad(t, "retention: {keep: 192h}")
+	mustLoad(t, "retention: {keep: 1h}\nstreams: [{name: OUTBOX, max_age: 0}]")
+	mustLoad(t, "retention: {keep: 25h}\nstreams: [{name: OUTBOX, max_age: 1h}]")
 }

@@ -50,9 +50,13 @@ func TestProblemsIncludeKeyValueOriginAndFix(t *testing.T) {
 		{"no features publication", "slot: {features_publication: ''}\noutboxes: [{table: public.f, kind: feature, geometry: wal, feature: {table: public.features}}]", nil, []string{"is empty, and an outbox has geometry: wal"}},
 		{"long features publication", "slot: {publication: " + strings.Repeat("p", 60) + "}\noutboxes: [{table: public.f, kind: feature, geometry: wal, feature: {table: public.features}}]", nil, []string{"_features (default, from slot.publication): is longer than 63 bytes"}},
 
-		{"retention shorter than the stream's max_age", "retention: {keep: 24h}", nil, []string{
+		{"retention shorter than the stream's max_age", "retention: {keep: 24h}\nstreams: [{name: OUTBOX, max_age: 168h}]", nil, []string{
 			"retention.keep = 24h (tidegate.yaml:1): is less than streams[0].max_age (168h) plus 24h -> write at least 192h, or lower streams[0].max_age",
 		}},
+		{"short retention without a max_age", "retention: {keep: 191h}", nil, []string{
+			"retention.keep = 191h (tidegate.yaml:1): is less than 192h, and streams[0].max_age is not set -> write at least 192h, or set streams[0].max_age to at least 24h less than retention.keep",
+		}},
+		{"no replica", "streams: [{name: OUTBOX, replicas: 0}]", nil, []string{"streams[0].replicas = 0 (tidegate.yaml:1): is not between 1 and 5 -> write 1, or 3 on a cluster"}},
 		{"duplicate window longer than max_age", "streams:\n- name: OUTBOX\n  max_age: 1m\n", nil, []string{
 			"streams[0].duplicate_window = 2m (default): is more than streams[0].max_age (1m) -> raise streams[0].max_age, or lower streams[0].duplicate_window",
 		}},

@@ -62,7 +62,7 @@ func TestPrintedJSONIncludesValuesAndOrigins(t *testing.T) {
 	if got.Config.Slot["create"] != true || got.Config.Publish["ack_timeout"] != "1.5s" || got.Config.Streams[0]["replicas"] != 3.0 {
 		t.Errorf("config: %+v", got.Config)
 	}
-	if got.Origins["streams[1].replicas"] != "default" {
+	if got.Origins["streams[1].batches"] != "default" {
 		t.Errorf("origins: %v", got.Origins)
 	}
 }

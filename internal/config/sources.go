@@ -66,7 +66,7 @@ func (l *loader) addFile(named, text string) bool {
 	for _, path := range o.open {
 		l.failed[path] = true
 		l.problems = append(l.problems, Problem{
-			Key: path, Origin: place(name, o.lines, path), Reason: "is a question that tidegate init could not answer from the table",
+			Key: path, Origin: place(name, o.lines, path), Reason: "is a question that tidegate init could not answer",
 			Hint: "replace the line with one of the answers below it, or repeat your tidegate init command on a terminal, with --force, which overwrites the file",
 		})
 	}

@@ -67,9 +67,23 @@ func TestMaxRowLimitsWhatIsReadFromAnOutbox(t *testing.T) {
 func TestReplicasReachTheStreamAndTheBuckets(t *testing.T) {
 	s := configured(t, "streams: [{name: A, replicas: 3}, {name: B, replicas: 2}]\n"+
 		"outboxes: [{table: public.a, stream: A, subject: a}, {table: public.b, stream: B, subject: b}]")
-	got := []int{StreamConfig(s.Config.Streams[0]).Replicas, StreamConfig(s.Config.Streams[1]).Replicas, s.Replicas()}
+	got := []int{StreamConfig(s.Config.Streams[0], 0).Replicas, StreamConfig(s.Config.Streams[1], 0).Replicas, s.Replicas()}
 	if want := []int{3, 2, 3}; !slices.Equal(got, want) {
 		t.Errorf("the streams and the buckets get %v replicas, want %v", got, want)
+	}
+}
+
+func TestBucketsMayGetAsManyReplicasAsAnyStream(t *testing.T) {
+	const outboxes = "\noutboxes: [{table: public.a, stream: A, subject: a}, {table: public.b, stream: B, subject: b}]"
+	for streams, want := range map[string]int{
+		"{name: A}, {name: B}":                           0,
+		"{name: A, replicas: 1}, {name: B}":              0,
+		"{name: A, replicas: 5}, {name: B}":              5,
+		"{name: A, replicas: 1}, {name: B, replicas: 1}": 1,
+	} {
+		if got := configured(t, "streams: ["+streams+"]"+outboxes).Replicas(); got != want {
+			t.Errorf("%s: the buckets get %d replicas, want %d", streams, got, want)
+		}
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"hash/crc32"
 	"log/slog"
 	"slices"
+	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 
@@ -21,6 +22,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/login"
+	"github.com/tidegate-cdc/tidegate/internal/process/natstier"
 	"github.com/tidegate-cdc/tidegate/internal/process/natsuser"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
@@ -322,19 +324,30 @@ func (s *Source) ProbedStreams() (names []string) {
 	return append(names, publish.ParkedStream)
 }
 
-// StreamConfig converts the configuration of a stream for package publish.
-func StreamConfig(s config.Stream) publish.StreamConfig {
-	return publish.StreamConfig{
+// StreamConfig converts the configuration of a stream for package publish. formerAge is the max_age that was recorded for the stream, or 0.
+// It applies unless the configuration has its own, so that a stream which is created again keeps its limit.
+func StreamConfig(s config.Stream, formerAge time.Duration) publish.StreamConfig {
+	c := publish.StreamConfig{
 		Name: s.Name, Create: s.Create, Replicas: s.Replicas, MaxAge: s.MaxAge, MaxBytes: s.MaxBytes,
 		DuplicateWindow: s.DuplicateWindow, Storage: jetstream.FileStorage,
 	}
+	if !s.HasMaxAge() && formerAge > 0 {
+		c.MaxAge = formerAge
+		c.DuplicateWindow = min(c.DuplicateWindow, formerAge) // NATS refuses a longer one
+	}
+	return c
 }
 
-// Replicas returns the number of replicas for the buckets of checkpoints and parked rows: the highest of all configured streams.
+// Replicas returns the number of replicas for the buckets of checkpoints and parked rows: the highest of all configured streams. It is 0, so
+// that the number is chosen, if a stream without a configured number may get more.
 func (s *Source) Replicas() int {
-	n := 1
+	n, anyIsChosen := 1, false
 	for _, st := range s.Config.Streams {
 		n = max(n, st.Replicas)
+		anyIsChosen = anyIsChosen || st.Replicas == 0
+	}
+	if anyIsChosen && n < natstier.SafeReplicas {
+		return 0
 	}
 	return n
 }

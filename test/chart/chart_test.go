@@ -122,7 +122,7 @@ func TestChartRendersWhatKubernetesAccepts(t *testing.T) {
 		objects  []string
 		contains string
 	}{
-		"defaults":    {"", usual, "replicas: 1"},
+		"defaults":    {"", usual, "name: OUTBOX"},
 		"polling":     {"config: {source: {kind: poll}}", without("Deployment tidegate-monitor", "Service tidegate-monitor"), "kind: poll"},
 		"chat":        {"monitor: {alertSecret: a}", usual, "key: notify-url"},
 		"no monitor":  {"monitor: {enabled: false}", without("Deployment tidegate-monitor", "Service tidegate-monitor"), ""},
@@ -240,7 +240,7 @@ func TestChartAddsNoDefaultThatExcludesAGivenKey(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		wanted, err := common.ReadValues([]byte("{source: {name: app, kind: wal}, streams: [{name: OUTBOX, replicas: 1}], " + want + "}"))
+		wanted, err := common.ReadValues([]byte("{source: {name: app, kind: wal}, streams: [{name: OUTBOX}], " + want + "}"))
 		if err != nil || !reflect.DeepEqual(got, wanted) {
 			t.Errorf("%s: got %v, want %v (%v)", given, got, wanted, err)
 		}

@@ -51,19 +51,34 @@ func TestOnlyANewStreamInAWholeClusterGetsThreeReplicas(t *testing.T) {
 	if replicates(all) {
 		t.Error("init writes three replicas for two servers")
 	}
-	if file := read(t, s.file); !strings.Contains(file, "keeps one replica") {
-		t.Errorf("init does not say that it has written no replicas:\n%s", file)
-	}
 }
 
-func TestInitSaysIfItMayNotCountTheServers(t *testing.T) {
+func TestInitLeavesTheReplicasToTheBridgeIfItMayNotCountTheServers(t *testing.T) {
 	t.Parallel()
 	s := newSystem(t, "brighter")
 	cluster := testkit.StartNATSCluster(t, testkit.NATSBridgeUser(`permissions: {publish: {deny: ["$SYS.>"]}}`))
 
 	out := s.command("init", "--url", s.url, "--nats-url", cluster.Servers[0].BridgeURL(), "-o", s.file)
-	if !strings.Contains(out, "keeps one replica") || strings.Contains(out, "Violation") || strings.Contains(read(t, s.file), "replicas: 3") {
+	if strings.Contains(out, "Violation") || strings.Contains(read(t, s.file), "replicas:") {
 		t.Errorf("init printed:\n%s\nand wrote:\n%s", out, read(t, s.file))
+	}
+}
+
+func TestInitAsksForMaxAgeIfTheAccountRequiresASize(t *testing.T) {
+	t.Parallel()
+	s := newSystem(t, "brighter")
+	hosted := testkit.StartHostedNATS(t)
+	asks := func(url string) bool {
+		s.command("init", "--force", "--url", s.url, "--nats-url", url, "-o", s.file)
+		return strings.Contains(read(t, s.file), "max_age: !choose")
+	}
+	if asks(s.nats.URL()) || !asks(hosted.Hub.URL()) {
+		t.Fatalf("only the account that requires a size should get the question:\n%s", read(t, s.file))
+	}
+
+	hosted.Hub.Stream(t, jetstream.StreamConfig{Name: "OUTBOX", Subjects: []string{"outbox.>"}, MaxBytes: 1 << 20})
+	if asks(hosted.Hub.URL()) {
+		t.Error("init asks about a stream that exists")
 	}
 }
 

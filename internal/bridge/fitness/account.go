@@ -3,6 +3,7 @@ package fitness
 import (
 	"cmp"
 	"fmt"
+	"maps"
 
 	"github.com/nats-io/nats.go/jetstream"
 
@@ -61,6 +62,22 @@ func (a *Account) MaxConsumers(conn *publish.Conn, stream *jetstream.StreamConfi
 		return DefaultMaxConsumers, true
 	}
 	return limit, false
+}
+
+// ReplicasFor returns the number of replicas that a new stream will get. configured is 0 if the bridge is to choose, size is the stream's max_bytes
+// or 0, and servers is a result of MostServers. It reserves nothing.
+func (a *Account) ReplicasFor(configured int, size int64, servers int) int {
+	if configured > 0 {
+		return configured
+	}
+	best := max(natstier.Choose(a.Info, servers == 1), 1)
+	trial := Account{Info: a.Info, streams: maps.Clone(a.streams), reserved: maps.Clone(a.reserved)}
+	exceeded, _ := trial.Reserve(best, size)
+	fits := exceeded == NoLimit && (servers == 0 || servers >= best)
+	if !fits && natstier.Allows(a.Info, 1) {
+		return 1
+	}
+	return best
 }
 
 // Reserve adds a stream, and returns the limit that it exceeds. size is its max_bytes, or 0. The stream counts for later calls even if it does

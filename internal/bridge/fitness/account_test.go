@@ -49,3 +49,28 @@ func TestWhichLimitANewStreamExceeds(t *testing.T) {
 		})
 	}
 }
+
+func TestTheReplicasOfANewStreamAreForeseen(t *testing.T) {
+	room := func(size int64) jetstream.Tier {
+		return jetstream.Tier{Limits: jetstream.AccountLimits{MaxStore: size}}
+	}
+	onlyThree := &jetstream.AccountInfo{Tiers: map[string]jetstream.Tier{"R3": room(100)}}
+	for _, tc := range []struct {
+		name                      string
+		info                      *jetstream.AccountInfo
+		configured, servers, want int
+	}{
+		{"configured", nil, 1, 3, 1},
+		{"one server", nil, 0, 1, 1},
+		{"two servers", nil, 0, 2, 1},
+		{"three servers", nil, 0, 3, 3},
+		{"hidden servers", nil, 0, 0, 3},
+		{"room for two copies", &jetstream.AccountInfo{Tier: room(25)}, 0, 3, 1},
+		{"no tier for one", onlyThree, 0, 3, 3},
+	} {
+		account := Account{Info: tc.info}
+		if got := account.ReplicasFor(tc.configured, 10, tc.servers); got != tc.want {
+			t.Errorf("%s: %d replicas, want %d", tc.name, got, tc.want)
+		}
+	}
+}

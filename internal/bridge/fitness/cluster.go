@@ -10,11 +10,9 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"github.com/tidegate-cdc/tidegate/internal/process/natstier"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
-
-// SafeReplicas is the number of replicas with which a stream outlasts the loss of one server.
-const SafeReplicas = 3
 
 const visitTimeout = 2 * time.Second
 
@@ -26,7 +24,7 @@ const rollCallSubject = "$SYS.REQ.ACCOUNT.PING.STATZ"
 const rollCallTimeout = 2 * time.Second
 
 // JetStreamServers returns how many servers of the client's cluster were seen to run JetStream. That is a lower bound: a server may be down
-// or hidden, and the count may stop at SafeReplicas. Behind a leaf node it is 0, because the streams are elsewhere.
+// or hidden, and the count may stop at natstier.SafeReplicas. Behind a leaf node it is 0, because the streams are elsewhere.
 // mayPublish says whether the user may try a subject, because the server logs each denial as an error.
 func JetStreamServers(ctx context.Context, conn *publish.Conn, mayPublish func(subject string) bool) int {
 	if conn.BehindLeaf() {
@@ -38,10 +36,22 @@ func JetStreamServers(ctx context.Context, conn *publish.Conn, mayPublish func(s
 
 	// Visits come first, because they need no permission.
 	seen := visitAll(conn.NATS())
-	if len(seen) < SafeReplicas && mayPublish(rollCallSubject) {
+	if len(seen) < natstier.SafeReplicas && mayPublish(rollCallSubject) {
 		rollCall(ctx, conn.NATS(), seen)
 	}
 	return len(seen)
+}
+
+// MostServers returns an upper bound for the number of servers that can hold a stream, or 0 if none is known.
+func MostServers(conn *publish.Conn) int {
+	switch nc := conn.JetStream().Conn(); {
+	case conn.BehindLeaf():
+	case conn.StandsAlone():
+		return 1
+	case len(nc.DiscoveredServers()) > 0:
+		return len(nc.Servers())
+	}
+	return 0
 }
 
 // visitAll connects to each address that nc knows. It returns the ids of the servers that run JetStream in the cluster of nc.
@@ -92,7 +102,7 @@ func rollCall(ctx context.Context, nc *nats.Conn, seen map[string]bool) {
 		return
 	}
 
-	for len(seen) < SafeReplicas {
+	for len(seen) < natstier.SafeReplicas {
 		msg, err := answers.NextMsgWithContext(ctx)
 		if err != nil {
 			return

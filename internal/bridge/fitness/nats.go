@@ -53,7 +53,7 @@ func (c *Checker) checkStreams(ctx context.Context, src *source.Source, conn *pu
 
 		var review *publish.Review
 		err := c.link.Ask(ctx, func(ctx context.Context) (err error) {
-			review, err = conn.ReviewStream(ctx, source.StreamConfig(sc), subjects, cp.Records(sc.Name))
+			review, err = conn.ReviewStream(ctx, source.StreamConfig(sc, cp.MaxAge(sc.Name)), subjects, cp.Records(sc.Name))
 			return err
 		})
 		switch {
@@ -78,21 +78,14 @@ func (c *Checker) checkStreams(ctx context.Context, src *source.Source, conn *pu
 // checkRoom checks that the servers and the account have room for a new stream. It adds the stream to account, so call it once for each. A limit
 // that is not known counts as met.
 func checkRoom(conn *publish.Conn, account *Account, sc config.Stream) error {
-	servers := 0 // an upper bound, or 0 if none is known
-	switch nc := conn.JetStream().Conn(); {
-	case conn.BehindLeaf():
-	case conn.StandsAlone():
-		servers = 1
-	case len(nc.DiscoveredServers()) > 0:
-		servers = len(nc.Servers())
-	}
+	servers := MostServers(conn)
 	if servers > 0 && sc.Replicas > servers {
 		return &publish.StreamError{
 			Stream: sc.Name, Reason: fmt.Sprintf("its %d replicas need as many servers, and NATS has %d", sc.Replicas, servers),
 			Fix: "lower streams[].replicas, or add servers to the cluster",
 		}
 	}
-	switch limit, why := account.Reserve(max(sc.Replicas, 1), sc.MaxBytes); {
+	switch limit, why := account.Reserve(account.ReplicasFor(sc.Replicas, sc.MaxBytes, servers), sc.MaxBytes); {
 	case limit == Replicas:
 		return &publish.StreamError{Stream: sc.Name, Reason: why, Fix: natstier.Advice(account.Info, servers == 1)}
 	case limit != NoLimit:

@@ -23,7 +23,7 @@ func (r *Resources) EnsureStreams(ctx context.Context, cp *publish.Checkpoint) (
 			continue
 		}
 		named := cp.Records(sc.Name)
-		s, err := r.Conn.EnsureStream(ctx, source.StreamConfig(sc), subjects, named)
+		s, err := r.Conn.EnsureStream(ctx, source.StreamConfig(sc, cp.MaxAge(sc.Name)), subjects, named)
 		if lost := (*publish.LostError)(nil); named && errors.As(err, &lost) {
 			history.SetLostRange(lost, cp.Fingerprints[sc.Name], cp.Newest(sc.Name))
 			err = history.WithPosition(err, cp)

@@ -40,6 +40,8 @@ type lostStreamRecord struct {
 	key     kvrecord.Record[streamRecord]
 	version kvrecord.Version
 	end     uint64
+	// maxAge stays in the record, for whichever process creates the stream again.
+	maxAge time.Duration
 }
 
 // FindLostRecords compares the batch records and stream records of a source with its streams. It changes nothing.
@@ -160,8 +162,14 @@ func (l *LostRecords) checkStreamRecord(ctx context.Context, src *source.Source,
 	}
 	end, err := endOf(ctx, conn, name, subjects)
 	l.Streams = append(slices.DeleteFunc(l.Streams, func(e *publish.LostError) bool { return e.Stream == name }), lost)
-	l.streamRecords = append(l.streamRecords, lostStreamRecord{key, version, end})
+	l.streamRecords = append(l.streamRecords, lostStreamRecord{key, version, end, r.Fingerprint.MaxAge})
 	return err
+}
+
+// RecordedMaxAge returns the max_age in the stream record of a stream. It is 0 if there was no limit, or if there is no record.
+func RecordedMaxAge(ctx context.Context, src *source.Source, conn *publish.Conn, stream string) (time.Duration, error) {
+	r, _, err := streamKey(src.Config.Source.Name, stream).Read(ctx, conn)
+	return r.Fingerprint.MaxAge, err
 }
 
 // endOf returns the last sequence of a stream, 0 if it does not exist.
@@ -201,7 +209,7 @@ func (l *LostRecords) Remove(ctx context.Context, conn *publish.Conn) error {
 		}
 	}
 	for _, lost := range l.streamRecords {
-		next := streamRecord{AcceptedAt: time.Now(), LostUpTo: lost.end}
+		next := streamRecord{AcceptedAt: time.Now(), LostUpTo: lost.end, Fingerprint: publish.Fingerprint{MaxAge: lost.maxAge}}
 		if _, err := lost.key.Write(ctx, conn, next, lost.version); err != nil {
 			return err
 		}

@@ -99,6 +99,9 @@ func Rebase(source string, cp *publish.Checkpoint, s *Server, streams []Stream, 
 	p.sendAgain(s, streams)
 	for _, st := range streams {
 		p.stream(st)
+		if age := cp.MaxAge(st.Name); st.Missing && age > 0 { // for whichever process creates the stream again
+			p.Next.Fingerprints[st.Name] = publish.Fingerprint{MaxAge: age}
+		}
 	}
 	return p
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/poller"
@@ -153,11 +154,23 @@ func (a *Acceptance) CreateStreams(ctx context.Context) error {
 		if err := poller.AcceptWiped(ctx, a.source, a.conn, sc.Name); err != nil {
 			return errorpolicy.ToExit(explainConflict(err))
 		}
-		if _, err := a.conn.EnsureStream(ctx, source.StreamConfig(sc), a.source.Subjects(sc.Name), false); err != nil {
+		age, err := a.formerMaxAge(ctx, sc.Name)
+		if err == nil {
+			_, err = a.conn.EnsureStream(ctx, source.StreamConfig(sc, age), a.source.Subjects(sc.Name), false)
+		}
+		if err != nil {
 			return errorpolicy.ToExit(errorpolicy.FromNATS(err))
 		}
 	}
 	return nil
+}
+
+// formerMaxAge returns the max_age that was recorded for a stream, or 0.
+func (a *Acceptance) formerMaxAge(ctx context.Context, stream string) (time.Duration, error) {
+	if a.source.Polls() {
+		return poller.RecordedMaxAge(ctx, a.source, a.conn, stream)
+	}
+	return a.oldCheckpoint.MaxAge(stream), nil
 }
 
 // Absent returns the names of the streams that are missing.

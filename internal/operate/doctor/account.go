@@ -37,6 +37,9 @@ func (f *Facts) readAccount(ctx context.Context) {
 		if s.err != nil || s.info == nil {
 			continue
 		}
+		if !s.review.Exists {
+			s.info.Config.Replicas = f.newReplicas(f.config.Streams[f.streamAt(s.name)].Replicas, s.info.Config.MaxBytes)
+		}
 		st := store{name: s.name, key: fmt.Sprintf("streams[%d].max_bytes", f.streamAt(s.name)), size: s.info.Config.MaxBytes, replicas: s.info.Config.Replicas}
 		if s.review.Exists {
 			st.info = s.info
@@ -46,10 +49,13 @@ func (f *Facts) readAccount(ctx context.Context) {
 	}
 
 	bucket := func(name, key string, size int64, info *jetstream.StreamInfo) store {
-		if info == nil { // run also counts the configured replicas of streams that exist with fewer
-			return store{name, key, size, max(replicas, f.source.Replicas()), nil}
+		switch {
+		case info != nil:
+			return store{name, key, size, replicas, info}
+		case replicas == 1:
+			return store{name, key, size, f.newReplicas(f.source.Replicas(), size), nil}
 		}
-		return store{name, key, size, replicas, info}
+		return store{name, key, size, max(replicas, f.source.Replicas()), nil} // run also counts the configured replicas of streams that exist with fewer
 	}
 
 	if !f.polls() && f.checkpointErr == nil {
@@ -60,6 +66,17 @@ func (f *Facts) readAccount(ctx context.Context) {
 	if err == nil || errors.Is(err, jetstream.ErrStreamNotFound) {
 		f.stores = append(f.stores, bucket(publish.ParkedStream, "park.max_bytes", f.config.Park.MaxBytes, parked))
 	}
+}
+
+// newReplicas returns the number of replicas that run will give a new stream or bucket. configured is 0 if run chooses. The servers behind a leaf
+// node cannot be counted, so only one is assumed there, unless the account has no tier for that.
+func (f *Facts) newReplicas(configured int, size int64) int {
+	servers := fitness.MostServers(f.nats)
+	if f.nats.BehindLeaf() && natstier.Allows(f.account, 1) {
+		servers = 1
+	}
+	account := fitness.Account{Info: f.account}
+	return account.ReplicasFor(configured, size, servers)
 }
 
 // checkAccount checks that the account has room for what run would create, and that what exists has room left.
@@ -104,7 +121,7 @@ func (f *Facts) noTier(s store) Finding {
 
 	var fix []Step
 	for i, configured := range f.config.Streams {
-		if !natstier.Allows(f.account, configured.Replicas) {
+		if configured.Replicas > 0 && !natstier.Allows(f.account, configured.Replicas) {
 			fix = append(fix, step(Config, "streams[%d].replicas: %d", i, replicas))
 		}
 	}

@@ -24,12 +24,12 @@ func (f *Facts) fullStorage(ctx context.Context) (all []Finding) {
 		}
 		judged[name] = true
 		all = append(all, storageFindings("the account's", int64(tier.Store), tier.Limits.MaxStore,
-			"raise the account's storage, or lower the max_age of its streams")...)
+			"raise the account's storage, or set or lower the max_age of its streams")...)
 	}
 
 	server, _ := f.askMonitor(ctx) // checkPubAck reports the error
 	all = append(all, storageFindings("the server's", server.Storage, server.Config.MaxStorage,
-		"raise max_file_store, or lower the max_age of the server's streams")...)
+		"raise max_file_store, or set or lower the max_age of the server's streams")...)
 	all = append(all, f.reservedStorage(server)...)
 
 	running, err := bridgestatus.Ask(ctx, f.config.HTTP.Listen)

@@ -29,6 +29,15 @@ func TestProposedFixesResolveStreamProblems(t *testing.T) {
 	checkFixes(t, testkit.SharedPostgres(t), testkit.NATS(t), "c", true, streamCases())
 }
 
+func TestTheMaxAgeOfAStreamIsAcceptedUnlessOneIsConfigured(t *testing.T) {
+	pg := testkit.SharedPostgres(t)
+	s := newSetup(t, pg, testkit.NATS(t), "aged", pg.PlainDatabase(t))
+	s.createStream(func(*jetstream.StreamConfig) {})
+	s.find(s.runDoctor(), expected{check: "stream-max-age", level: doctor.OK, seen: "168h"})
+	s.set("streams[0].max_age", 0)
+	s.find(s.runDoctor(), expected{check: "stream-max-age", level: doctor.Warn, seen: "the configuration says unlimited"})
+}
+
 func TestOverlapIsFoundBesideTheStreamsOwnSubjects(t *testing.T) {
 	pg := testkit.SharedPostgres(t)
 	s := newSetup(t, pg, testkit.NATS(t), "beside", pg.PlainDatabase(t))
@@ -92,8 +101,22 @@ func streamCases() []fixCase {
 			want: expected{check: "stream-limits", level: doctor.Warn, seen: "max_msgs_per_subject 1"},
 		},
 		{
-			name: "max_age shorter than configured", do: with(func(c *jetstream.StreamConfig) { c.MaxAge = time.Hour }),
+			name: "max_age shorter than configured", do: func(s *setup) {
+				s.set("streams[0].max_age", "168h")
+				s.createStream(func(c *jetstream.StreamConfig) { c.MaxAge = time.Hour })
+			},
 			want: expected{check: "stream-max-age", level: doctor.Warn, seen: "1h0m0s"},
+		},
+		{
+			name: "max_age only in the configuration", do: func(s *setup) {
+				s.set("streams[0].max_age", "168h")
+				s.createStream(func(c *jetstream.StreamConfig) { c.MaxAge = 0 })
+			},
+			want: expected{check: "stream-max-age", level: doctor.Warn, seen: "max_age is unlimited"},
+		},
+		{
+			name: "a size without max_age", do: func(s *setup) { s.set("streams[0].max_bytes", "1MiB") },
+			want: expected{check: "stream-max-age", level: doctor.Warn, seen: "one day it is full"},
 		},
 		{
 			name: "short duplicate window", do: with(func(c *jetstream.StreamConfig) { c.Duplicates = time.Second }),

@@ -62,8 +62,11 @@ func checkReplicas(ctx context.Context, f *Facts) []Finding {
 		if have < want {
 			return found(Warn, fmt.Sprintf("%s, but the configuration says %d: tidegate run does not change the replicas of existing streams", copies(have), want), edit(s.name, "replicas", want))
 		}
-		if have < fitness.SafeReplicas && f.mayReplicate() {
+		if have < natstier.SafeReplicas && f.mayReplicate() {
 			return f.tooFewCopies(ctx, s)
+		}
+		if want == 0 && !s.review.Exists && !f.natsIsStandalone() {
+			return ok("tidegate run chooses the number: three if the servers and the account have room for them")
 		}
 
 		if away := s.peersAway(); len(away) > 0 {
@@ -106,21 +109,21 @@ func (f *Facts) mayReplicate() bool {
 	if f.nats.StandsAlone() || f.nats.BehindLeaf() {
 		return false
 	}
-	return natstier.Allows(f.account, fitness.SafeReplicas)
+	return natstier.Allows(f.account, natstier.SafeReplicas)
 }
 
 // tooFewCopies returns the finding for a stream that needs every server that holds it. Two copies do too, because a write needs a majority.
 func (f *Facts) tooFewCopies(ctx context.Context, s *stream) Finding {
 	var fix []Step
 	isGranted := func(subject string) bool { return f.grants != nil && f.grants.Publish.Allows(subject) }
-	if seen := fitness.JetStreamServers(ctx, f.nats, isGranted); seen < fitness.SafeReplicas {
+	if seen := fitness.JetStreamServers(ctx, f.nats, isGranted); seen < natstier.SafeReplicas {
 		fix = append(fix, step(Do, "first make sure that the cluster has three servers with JetStream; %d answered", seen))
 	}
-	fix = append(fix, step(Config, "streams[%d].replicas: %d", f.streamAt(s.name), fitness.SafeReplicas))
+	fix = append(fix, step(Config, "streams[%d].replicas: %d", f.streamAt(s.name), natstier.SafeReplicas))
 	for _, st := range f.stores {
 		concerned := st.name == s.name || strings.HasPrefix(st.name, "KV_")
-		if concerned && st.info != nil && st.info.Config.Replicas < fitness.SafeReplicas {
-			fix = append(fix, edit(st.name, "replicas", fitness.SafeReplicas))
+		if concerned && st.info != nil && st.info.Config.Replicas < natstier.SafeReplicas {
+			fix = append(fix, edit(st.name, "replicas", natstier.SafeReplicas))
 		}
 	}
 

@@ -152,7 +152,7 @@ func (f *Facts) streamAt(name string) int {
 func (f *Facts) addStreamCommand(s *stream) string {
 	c := f.config.Streams[f.streamAt(s.name)]
 	command := fmt.Sprintf("nats stream add %s --defaults --subjects=%s --storage=file --discard=new --replicas=%d --max-age=%s --dupe-window=%s",
-		shquote.Word(s.name), shquote.Quoted(strings.Join(s.subjects, ",")), max(c.Replicas, 1), c.MaxAge, c.DuplicateWindow)
+		shquote.Word(s.name), shquote.Quoted(strings.Join(s.subjects, ",")), f.newReplicas(c.Replicas, c.MaxBytes), s.review.Config.MaxAge, s.review.Config.Duplicates)
 	if c.MaxBytes > 0 {
 		command += fmt.Sprint(" --max-bytes=", c.MaxBytes)
 	}
@@ -202,26 +202,37 @@ func checkLimits(_ context.Context, f *Facts) []Finding {
 	})
 }
 
+// checkMaxAge compares a stream's max_age with retention.keep, and with the configured one. If none is configured, any limit is accepted.
 func checkMaxAge(_ context.Context, f *Facts) []Finding {
 	return f.eachStream(func(s *stream) Finding {
-		age := s.info.Config.MaxAge
-		if age <= 0 {
-			return ok("max_age %s", durationOrUnlimited(age))
-		}
-
-		keep := f.config.Retention.Keep
-		if keep > 0 && keep < age+day {
+		age, keep := s.info.Config.MaxAge, f.config.Retention.Keep
+		if age > 0 && keep > 0 && keep < age+day {
 			return found(Fail, fmt.Sprintf("max_age is %s, but retention.keep only %s: rows would be deleted while they are still needed to compare them with the stream", age, keep),
 				step(Config, "retention.keep: %s", age+day))
 		}
 
-		want := f.config.Streams[f.streamAt(s.name)].MaxAge
-		if want == 0 || age < want {
+		configured := f.config.Streams[f.streamAt(s.name)]
+		want := configured.MaxAge
+		expiresEarlier := age > 0 && configured.HasMaxAge() && (want == 0 || age < want)
+		neverExpires := age == 0 && want > 0
+		if expiresEarlier || neverExpires {
 			return found(Warn, fmt.Sprintf("max_age is %s, but the configuration says %s: tidegate run does not change the limits of existing streams",
-				age, durationOrUnlimited(want)), edit(s.name, "max-age", want))
+				durationOrUnlimited(age), durationOrUnlimited(want)), edit(s.name, "max-age", want))
+		}
+
+		if age == 0 && !configured.HasMaxAge() && f.mustFill(s) {
+			return found(Warn, "it will have a size, but no max_age: one day it is full, and events wait in PostgreSQL until you make room",
+				step(Config, "streams[%d].max_age: 168h", f.streamAt(s.name)), aside("events then expire after a week, read or not; with max_age: 0 the stream keeps all"))
 		}
 		return ok("max_age %s", durationOrUnlimited(age))
 	})
+}
+
+// mustFill reports whether a stream that run is yet to create gets a size. For one that exists, checkAccount says how full it is.
+func (f *Facts) mustFill(s *stream) bool {
+	account := fitness.Account{Info: f.account}
+	_, tier := account.Tier(s.info.Config.Replicas)
+	return !s.review.Exists && (s.info.Config.MaxBytes > 0 || tier.Limits.MaxBytesRequired)
 }
 
 func durationOrUnlimited(d time.Duration) string {

@@ -28,6 +28,7 @@ func TestProposedFixesResolveMissingTiers(t *testing.T) {
 		object       string
 	}{
 		{"a new stream", "fresh", 1, "FRESH"},
+		{"a new stream whose replicas are chosen", "chosen", 0, ""},
 		{"the buckets take the replicas of the stream", "triple", 1, ""},
 		{"the tier of a stream was removed", "single", 3, "SINGLE"},
 		{"the buckets would get more replicas than the stream has", "triple", 5, "KV_tidegate"},
@@ -36,7 +37,9 @@ func TestProposedFixesResolveMissingTiers(t *testing.T) {
 			s := newSetup(t, pg, server, tc.source, database)
 			defer s.exec("DROP SCHEMA " + tc.source + " CASCADE")
 			s.set("nats.creds_file", operator.OwnCredsFile())
-			s.set("streams[0].replicas", tc.replicas)
+			if tc.replicas > 0 {
+				s.set("streams[0].replicas", tc.replicas)
+			}
 			if tc.object != "" {
 				s.checkFix(expected{check: "account-limits", object: tc.object, level: doctor.Fail, seen: "allows no streams with replicas"})
 				return

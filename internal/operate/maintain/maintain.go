@@ -209,7 +209,7 @@ func (m *Maintainer) open(ctx context.Context, described source.Described, o *so
 	case sharded && !m.Source.Polls():
 		t.Kept = pgcatalog.ShardedSeen
 	case m.Source.Config.Retention.Keep == 0:
-		t.Kept = "retention.keep is 0; set it to at least the stream's max_age plus 24h"
+		t.Kept = "retention.keep is 0; set it to at least 192h, and a day more than any max_age"
 	case o.Config.Rows == "deleted":
 		t.Kept = "the application deletes its rows (rows: deleted)"
 	case sql.Deletes:

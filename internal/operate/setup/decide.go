@@ -33,7 +33,7 @@ type Result struct {
 	nextIfDenied string
 }
 
-// Questions returns the outboxes about which the user has to decide something, each with its Questions.
+// Questions returns the outboxes about which the user has to decide something, each with its Questions. An entry for the stream may follow.
 // It makes the same choices as Decide, so that the answers fit there. It returns nil without a database, and if checkFinds fails, which Decide
 // reports.
 func Questions(f Facts, o Options) []detect.Find {
@@ -43,7 +43,8 @@ func Questions(f Facts, o Options) []detect.Find {
 	}
 
 	d.chooseOutboxes()
-	return slices.DeleteFunc(d.outboxes, func(outbox detect.Find) bool { return len(outbox.Questions) == 0 })
+	stream := detect.Find{Table: d.streamSubject(), Questions: d.streamQuestions()}
+	return slices.DeleteFunc(append(d.outboxes, stream), func(outbox detect.Find) bool { return len(outbox.Questions) == 0 })
 }
 
 // Decide returns the new configuration and its report. It does no I/O, and changes none of its arguments.
@@ -73,7 +74,7 @@ func Decide(f Facts, o Options, answers Answers) (*Result, error) {
 			". To search it, run init again with --force --url URL, which overwrites the file.")
 	}
 	d.pointToNATSUsers()
-	d.addReplicas()
+	d.addStream(answers)
 	if err := d.addPasswordFile(); err != nil {
 		return nil, err
 	}

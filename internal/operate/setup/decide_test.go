@@ -160,7 +160,7 @@ func TestSubject(t *testing.T) {
 	stream := func(subjects ...string) change {
 		return func(in *input) { in.NATS = NATS{Exists: true, Subjects: subjects} }
 	}
-	noStream := func(in *input) { in.NATS = NATS{IsMissing: true} }
+	noStream := func(in *input) { in.NATS = NATS{Stream: "OUTBOX"} }
 
 	rules := []rule{
 		{"a new outbox", nil, "", ""},
@@ -225,30 +225,64 @@ func TestReplicas(t *testing.T) {
 		n.Stream = "OUTBOX"
 		return func(in *input) { in.NATS = n }
 	}
-	room := nats(NATS{IsMissing: true, Servers: 3, AccountHasRoom: true})
+	room := nats(NATS{Servers: 3, AccountHasRoom: true})
 
 	check(t, []rule{
 		{"a new stream has room", given{room}, "3", "stream OUTBOX gets 3 replicas"},
 		{"also without a database", given{room, named, noDatabase}, "3", "stream OUTBOX gets 3 replicas"},
-		{"the only tier, behind a leaf node", given{nats(NATS{IsMissing: true, TierReplicas: 3})}, "3", "no tier for one replica"},
-		{"the only tier is for five", given{nats(NATS{IsMissing: true, Servers: 3, TierReplicas: 5})}, "5", "stream OUTBOX gets 5 replicas"},
+		{"the only tier, behind a leaf node", given{nats(NATS{TierReplicas: 3})}, "3", "no tier for one replica"},
+		{"the only tier is for five", given{nats(NATS{Servers: 3, TierReplicas: 5})}, "5", "stream OUTBOX gets 5 replicas"},
 
 		{"the stream exists", given{nats(NATS{Exists: true})}, "", ""},
-		{"the server is in no cluster", given{nats(NATS{IsMissing: true, StandsAlone: true})}, "", ""},
+		{"the server is in no cluster", given{nats(NATS{Servers: 1, AccountHasRoom: true})}, "", ""},
 		{"NATS is neither named nor reached", nil, "", ""},
 
-		{"NATS is named, but not reached", given{named}, "", "keeps one replica, because JetStream could not be asked"},
-		{"NATS refuses the login", given{nats(NATS{Fault: "login"})}, "", "could not be asked: NATS refuses the login"},
-		{"JetStream does not answer", given{nats(NATS{})}, "", "keeps one replica, because JetStream could not be asked"},
-		{"behind a leaf node", given{nats(NATS{IsMissing: true, AccountHasRoom: true})}, "", "could not be counted"},
-		{"too few servers answer", given{nats(NATS{IsMissing: true, Servers: 2, AccountHasRoom: true})}, "", "saw only 2 of the three"},
-		{"the account has no room", given{nats(NATS{IsMissing: true, Servers: 3})}, "", "the account's limits"},
+		// The bridge chooses.
+		{"NATS is named, but not reached", given{named}, "", ""},
+		{"behind a leaf node", given{nats(NATS{AccountHasRoom: true})}, "", ""},
+		{"too few servers answer", given{nats(NATS{Servers: 2, AccountHasRoom: true})}, "", ""},
+		{"the account has no room", given{nats(NATS{Servers: 3})}, "", ""},
 	}, func(r *Result) (string, []string) {
 		if len(r.Draft.Streams) == 0 {
 			return "", r.Report.Notes
 		}
 		return r.Draft.Streams[0].Values["replicas"], r.Report.Notes
 	})
+}
+
+func TestMaxAgeIsAskedOnlyIfTheStreamNeedsASize(t *testing.T) {
+	load := func(in input, answers Answers) (*config.Config, error) {
+		result, err := Decide(in.Facts, in.Options, answers)
+		if err != nil {
+			t.Fatal(err)
+		}
+		var text strings.Builder
+		if err := result.Draft.Write(&text); err != nil {
+			t.Fatal(err)
+		}
+		cfg, _, err := config.Load(config.Options{Text: text.String(), Environ: []string{"TIDEGATE_POSTGRES_URL=" + exampleURL}})
+		if isOpen := err != nil; result.Report.HasQuestions() != isOpen {
+			t.Errorf("the report has questions: %t, but the file loads with %v", result.Report.HasQuestions(), err)
+		}
+		return cfg, err
+	}
+
+	in := given{}.input()
+	in.NATS = NATS{Stream: "OUTBOX"}
+	if cfg, err := load(in, nil); err != nil || cfg.Streams[0].HasMaxAge() || len(Questions(in.Facts, in.Options)) > 0 {
+		t.Fatalf("without a size, max_age is written or asked: %v", err)
+	}
+
+	in.NATS.NeedsSize = true
+	if _, err := load(in, nil); err == nil || !strings.Contains(err.Error(), "streams[0].max_age") {
+		t.Errorf("with the open question, the file loads with %v", err)
+	}
+	asked := Questions(in.Facts, in.Options)[0]
+	for _, answer := range asked.Questions[0].Answers {
+		if cfg, err := load(in, Answers{asked.Table: {answer}}); err != nil || !cfg.Streams[0].HasMaxAge() {
+			t.Errorf("the answer %v is not written: %v", answer.Value, err)
+		}
+	}
 }
 
 func passwordFile(file PasswordFile) change {

@@ -60,6 +60,7 @@ func (r *Result) load() (*source.Source, error) {
 	draft := r.Draft
 	draft.Values = maps.Clone(draft.Values)
 	delete(draft.Values, "postgres.password_file")
+	draft.Streams = nil // a preview needs none of its settings, and it may have a question
 	draft.Outboxes = slices.DeleteFunc(slices.Clone(draft.Outboxes), func(o config.DraftItem) bool { return len(o.Questions) > 0 })
 
 	var text strings.Builder

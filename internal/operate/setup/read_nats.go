@@ -14,7 +14,6 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/fitness"
 	"github.com/tidegate-cdc/tidegate/internal/config"
-	"github.com/tidegate-cdc/tidegate/internal/process/natsfault"
 	"github.com/tidegate-cdc/tidegate/internal/process/natstier"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -30,35 +29,33 @@ type NATS struct {
 
 	// Stream is the name of the stream.
 	Stream string
-	// Exists and IsMissing are both false if NATS has not answered.
-	Exists, IsMissing bool
+	// Exists is false also if NATS has not answered.
+	Exists bool
 	// Subjects are those that the stream takes, if it exists.
 	Subjects []string
 
-	// StandsAlone means that JetStream runs on one server, outside a cluster.
-	StandsAlone bool
 	// Servers is how many servers were seen to run JetStream, if the stream is missing. There may be more.
 	Servers int
 	// AccountHasRoom means that the account's limits were read, and allow the missing stream with three replicas.
 	AccountHasRoom bool
 	// TierReplicas is the number of replicas to choose if the account has no tier for one replica. Otherwise it is 0.
 	TierReplicas int
-	// Fault is why the stream could not be read, or "".
-	Fault natsfault.Fault
+	// NeedsSize means that the stream is missing, and that the account requires max_bytes for it.
+	NeedsSize bool
 }
 
 // readNATS looks at the stream that a new file gets. It has no error: what cannot be read stays zero. The account and the servers are read only
-// for a missing stream on a server that does not stand alone.
+// for a missing stream.
 func readNATS(ctx context.Context, flags *pflag.FlagSet) NATS {
 	ctx, cancel := context.WithTimeout(ctx, natsTimeout)
 	defer cancel()
 
 	conn, wanted, err := dial(ctx, flags)
 	if err != nil {
-		return NATS{WantsLogin: errors.Is(err, nats.ErrAuthorization), Fault: natsfault.Of(err)}
+		return NATS{WantsLogin: errors.Is(err, nats.ErrAuthorization)}
 	}
 	defer conn.Close()
-	n := NATS{Stream: wanted.Name, StandsAlone: conn.StandsAlone() && !conn.BehindLeaf()}
+	n := NATS{Stream: wanted.Name}
 
 	stream, err := conn.JetStream().Stream(ctx, wanted.Name)
 	if err == nil {
@@ -66,18 +63,19 @@ func readNATS(ctx context.Context, flags *pflag.FlagSet) NATS {
 		n.Subjects = stream.CachedInfo().Config.Subjects
 		return n
 	}
-	n.IsMissing = errors.Is(err, jetstream.ErrStreamNotFound)
-	n.Fault = natsfault.Of(natsfault.At(conn.JetStream(), err))
-	if !n.IsMissing || n.StandsAlone {
+	if !errors.Is(err, jetstream.ErrStreamNotFound) {
 		return n
 	}
 
 	if info, err := conn.JetStream().AccountInfo(ctx); err == nil {
 		account := fitness.Account{Info: info}
-		exceeded, _ := account.Reserve(fitness.SafeReplicas, wanted.MaxBytes)
+		servers := fitness.MostServers(conn)
+		_, tier := account.Tier(account.ReplicasFor(wanted.Replicas, wanted.MaxBytes, servers))
+		n.NeedsSize = tier.Limits.MaxBytesRequired
+		exceeded, _ := account.Reserve(natstier.SafeReplicas, wanted.MaxBytes)
 		n.AccountHasRoom = exceeded == fitness.NoLimit
 		if !natstier.Allows(info, 1) {
-			n.TierReplicas = natstier.Choose(info, false)
+			n.TierReplicas = natstier.Choose(info, servers == 1)
 		}
 	}
 	n.Servers = fitness.JetStreamServers(ctx, conn, func(string) bool { return true }) // the user's permissions are not known

@@ -25,6 +25,9 @@ type Report struct {
 	Skipped    []Skipped `json:"skipped"`
 	Notes      []string  `json:"notes"`
 	Next       string    `json:"next,omitempty"`
+
+	// asksAboutStream means that the stream has an open question, which Notes names.
+	asksAboutStream bool
 }
 
 // Found is an outbox of the draft, or a table whose changes are published.
@@ -65,7 +68,7 @@ type Skipped struct {
 
 // HasQuestions reports whether the user has to choose an answer in the file.
 func (r *Report) HasQuestions() bool {
-	return slices.ContainsFunc(r.Outboxes, func(outbox Found) bool { return len(outbox.Questions) > 0 })
+	return r.asksAboutStream || slices.ContainsFunc(r.Outboxes, func(outbox Found) bool { return len(outbox.Questions) > 0 })
 }
 
 // reportTables reports what is published, and what is not.

@@ -13,6 +13,9 @@ import (
 // Code is the error code with which JetStream refuses a number of replicas that has no tier.
 const Code = 10120
 
+// SafeReplicas is the number of replicas with which a stream outlasts the loss of one server.
+const SafeReplicas = 3
+
 // IsMissing reports whether JetStream has refused a request for lack of a tier.
 func IsMissing(err error) bool {
 	refusal, is := errors.AsType[*jetstream.APIError](err)
@@ -31,7 +34,7 @@ func Allows(account *jetstream.AccountInfo, replicas int) bool {
 // Choose returns the number of replicas to advise for an account, or 0 if no number works. standsAlone means that JetStream runs on one
 // server, outside a cluster.
 func Choose(account *jetstream.AccountInfo, standsAlone bool) int {
-	candidates := []int{3, 1, 5, 4, 2}
+	candidates := []int{SafeReplicas, 1, 5, 4, 2}
 	if standsAlone {
 		candidates = []int{1}
 	}

@@ -32,7 +32,7 @@ func examiner(src *source.Source, conn *publish.Conn) *Starter {
 func ReviewStream(ctx context.Context, src *source.Source, conn *publish.Conn, stream string, cp *publish.Checkpoint) (*publish.Review, error) {
 	for _, sc := range src.Config.Streams {
 		if sc.Name == stream {
-			return conn.ReviewStream(ctx, source.StreamConfig(sc), src.Subjects(stream), cp.Records(stream))
+			return conn.ReviewStream(ctx, source.StreamConfig(sc, cp.MaxAge(stream)), src.Subjects(stream), cp.Records(stream))
 		}
 	}
 	return nil, fmt.Errorf("review stream %s: it is not configured", stream)
