@@ -22,8 +22,8 @@ type Feature struct {
 // Features names the features table and its outbox. The zero value is public.features with public.feature_outbox, as `tidegate migrate
 // up` creates them. Another outbox needs the same columns.
 type Features struct {
-	Table    string // schema.table; empty: public.features
-	Outbox   string // schema.table; empty: public.feature_outbox
+	Table    string // schema.table, or a table of the transaction's search_path; empty: public.features
+	Outbox   string // likewise; empty: public.feature_outbox
 	ID       string // the id's column; empty: id
 	Version  string // the version's column; empty: version
 	Geometry string // the geometry's column; empty: geom
@@ -51,7 +51,7 @@ func WriteFeature(ctx context.Context, tx any, f *Feature, change func() error) 
 // Write runs change and writes the feature's event in tx, with the tables that f names. [WriteFeature] describes locks, versions and privileges.
 func (f Features) Write(ctx context.Context, tx any, feature *Feature, change func() error) error {
 	f = Features{
-		Table: qualified(f.Table, "public.features"), Outbox: qualified(f.Outbox, "public.feature_outbox"),
+		Table: cmp.Or(f.Table, "public.features"), Outbox: cmp.Or(f.Outbox, "public.feature_outbox"),
 		ID: cmp.Or(f.ID, "id"), Version: cmp.Or(f.Version, "version"), Geometry: cmp.Or(f.Geometry, "geom"),
 		Resolution: cmp.Or(f.Resolution, 8), Centroid: f.Centroid,
 	}
@@ -140,9 +140,11 @@ func (f Features) query() string {
 	if f.Centroid {
 		point = "ST_Centroid"
 	}
-	return strings.NewReplacer("{table}", quote(f.Table), "{name}", pgquote.Literal(f.Table), "{id}", quote(f.ID),
+	return strings.NewReplacer("{table}", quote(f.Table), "{name}", pgquote.Literal(quote(f.Table)), "{id}", quote(f.ID),
 		"{version}", quote(f.Version), "{geom}", quote(f.Geometry), "{point}", point).Replace(`
-SELECT announced, set_config('tidegate.announced', coalesce($2::text, concat_ws(',', nullif(announced, ''), {name})), true),
+SELECT announced, set_config('tidegate.announced', coalesce($2::text, concat_ws(',', nullif(announced, ''),
+           (SELECT nspname || '.' || relname FROM pg_catalog.pg_class AS c JOIN pg_catalog.pg_namespace AS n ON n.oid = relnamespace
+             WHERE c.oid = {name}::regclass))), true),
        version, place::text, ST_X(degrees), ST_Y(degrees),
        CASE WHEN NOT plain THEN EXISTS (SELECT FROM pg_catalog.pg_proc AS p JOIN pg_catalog.pg_namespace AS n ON n.oid = pronamespace
             WHERE nspname = 'tidegate' AND proname = 'previous_place' AND has_schema_privilege(n.oid, 'USAGE') AND has_function_privilege(p.oid, 'EXECUTE')) END
@@ -182,7 +184,7 @@ func (f Features) insert(ctx context.Context, t transaction, feature *Feature, b
 		previous = *before.place
 	}
 	return t.exec(ctx, "INSERT INTO "+quote(f.Outbox)+` (feature_id, feature_version, event_type, routing_key, schema_version, previous_place)
-		VALUES ($1, $2, $3, $4, $5, $6)`, feature.ID, version, feature.Type, key, cmp.Or(feature.SchemaVersion, 2), previous)
+		VALUES ($1, $2, convert_from($3, 'UTF8'), $4, $5, $6)`, feature.ID, version, []byte(feature.Type), key, cmp.Or(feature.SchemaVersion, 2), previous)
 }
 
 // raised reports whether a version has grown. Versions that are no numbers, such as timestamps, only have to differ.

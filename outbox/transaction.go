@@ -1,7 +1,6 @@
 package outbox
 
 import (
-	"cmp"
 	"context"
 	"database/sql"
 	"fmt"
@@ -12,8 +11,9 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 )
 
-// transaction is the application's transaction. All parameters are strings, numbers, nil or ids of the application, because not every
-// driver of database/sql accepts more.
+// transaction is the application's transaction. All parameters are strings, bytes, numbers, nil or ids of the application, because not every
+// driver of database/sql accepts more. An event's text is sent as bytes of UTF-8, because PostgreSQL reads a string in the session's
+// client_encoding, which pgx leaves at that of the database.
 type transaction interface {
 	exec(ctx context.Context, sql string, args ...any) error
 	row(ctx context.Context, sql string, args ...any) scanner
@@ -62,16 +62,8 @@ func (v viaSQL) row(ctx context.Context, sql string, args ...any) scanner {
 	return v.tx.QueryRowContext(ctx, sql, args...)
 }
 
-// quote quotes a name such as schema.table.
+// quote quotes a name such as schema.table. PostgreSQL looks for a table without a schema in the search_path.
 func quote(name string) string { return pgquote.Ident(strings.Split(name, ".")...) }
-
-// qualified returns a table's name with its schema, public if it has none, or the default if it is empty.
-func qualified(name, byDefault string) string {
-	if name != "" && !strings.Contains(name, ".") {
-		return "public." + name
-	}
-	return cmp.Or(name, byDefault)
-}
 
 // orNull returns nil for an empty string.
 func orNull(s string) any {

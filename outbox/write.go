@@ -15,7 +15,8 @@ import (
 )
 
 // Event is something that happened to an aggregate, such as an order. Events of one aggregate are published in the order in which their
-// transactions commit.
+// transactions commit. For rows that are older than the slot, and for a polled table that is not an outbox of `tidegate migrate up`, that
+// order is exact only if the writer locks its aggregate first, as an UPDATE of the order's row does.
 type Event struct {
 	ID            string // a uuid that no other event has; empty: a random one
 	AggregateType string // such as "order"
@@ -39,7 +40,7 @@ const SchemaVersionHeader = "Schema-Version"
 
 // Outbox is a table with the columns of public.outbox. The zero value is public.outbox itself.
 type Outbox struct {
-	Table string // schema.table
+	Table string // schema.table, or a table of the transaction's search_path; empty: public.outbox
 	// MaxPayload is the max_payload of the NATS server in bytes; 0: 1 MiB, the server's default. A larger message is refused.
 	MaxPayload int
 	// Binary says that the table's column payload is a bytea. A Payload of type []byte is then stored as it is, in any format, which the
@@ -52,6 +53,7 @@ type Outbox struct {
 // The trace context of ctx is stored with the events.
 //
 // An event that could never be published is refused before anything is sent to the database. The transaction can then continue.
+// A character that the database's encoding lacks makes the transaction fail.
 func Write(ctx context.Context, tx any, events ...Event) error {
 	return Outbox{}.Write(ctx, tx, events...)
 }
@@ -76,13 +78,13 @@ func (o Outbox) Write(ctx context.Context, tx any, events ...Event) error {
 	if err != nil {
 		return fmt.Errorf("write events: %w", err)
 	}
-	table := qualified(o.Table, "public.outbox")
+	table := cmp.Or(o.Table, "public.outbox")
 	payload := "payload::jsonb"
 	if o.Binary {
 		payload = "decode(payload, 'base64')"
 	}
 	statement := strings.NewReplacer("{table}", quote(table), "{payload}", payload).Replace(insert)
-	if err := t.exec(ctx, statement, string(text), orNull(traceparent(ctx))); err != nil {
+	if err := t.exec(ctx, statement, text, orNull(traceparent(ctx))); err != nil {
 		return fmt.Errorf("write events to %s: %w", table, err)
 	}
 	return nil
@@ -91,8 +93,8 @@ func (o Outbox) Write(ctx context.Context, tx any, events ...Event) error {
 // insert is the same for any number of events, so drivers prepare it once.
 const insert = `INSERT INTO {table} (id, aggregate_type, aggregate_id, event_type, aggregate_version, payload, headers, traceparent)
 SELECT coalesce(id, gen_random_uuid()), aggregate_type, aggregate_id, event_type, aggregate_version, {payload}, headers, $2
-  FROM ROWS FROM (json_to_recordset($1) AS (id uuid, aggregate_type text, aggregate_id text, event_type text, aggregate_version bigint,
-                                            payload text, headers jsonb)) WITH ORDINALITY AS e
+  FROM ROWS FROM (json_to_recordset(convert_from($1, 'UTF8')::json)
+                  AS (id uuid, aggregate_type text, aggregate_id text, event_type text, aggregate_version bigint, payload text, headers jsonb)) WITH ORDINALITY AS e
  ORDER BY ordinality`
 
 // row is an event as insert reads it.
