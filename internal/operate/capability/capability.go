@@ -29,6 +29,8 @@ type Report struct {
 	Recovery     Aspect `json:"recovery"`
 	// Cure is nil if no change would improve anything.
 	Cure *Cure `json:"cure,omitempty"`
+	// Trigger is the state of the trigger that draws seq at the commit. Order assumes that the SQL of tidegate init --sql has run.
+	Trigger outboxsql.CommitOrder `json:"-"`
 }
 
 // Lacking reports whether any aspect is.
@@ -52,6 +54,8 @@ type outbox struct {
 	kept bool
 	// dueDecides is set if rows without a delay have a time in the due column too. That time then decides their order.
 	dueDecides bool
+	// drawsAtCommit is set if the table can draw seq at the commit.
+	drawsAtCommit bool
 }
 
 // Read returns what the table t of an outbox allows. It needs no privilege on the table.
@@ -61,11 +65,16 @@ func Read(ctx context.Context, q *pgx.Conn, of *source.Outbox, t *outboxsql.Tabl
 	if err != nil {
 		return nil, err
 	}
+	trigger, err := t.ReadCommitOrder(ctx, q)
+	if err != nil {
+		return nil, err
+	}
 	order, unordered := t.Order()
 	o := &outbox{table: t, order: order, unordered: unordered != nil, finders: finders, polled: t.Marks || t.Deletes, kept: of.Replayable() == nil}
 	o.dueDecides = dueDecides(ctx, q, t)
+	o.drawsAtCommit = trigger.Possible
 
-	r := &Report{Order: o.ordering(), Verification: o.verification(), Recovery: o.recovery()}
+	r := &Report{Order: o.ordering(), Verification: o.verification(), Recovery: o.recovery(), Trigger: trigger}
 	r.Recovery.Text += o.gapCondition()
 	if !r.Recovery.Lacking && o.whyGapWaits() != "" {
 		r.Recovery.Weakness = "new events may wait until all rows are compared"
@@ -106,13 +115,25 @@ func (o *outbox) ordering() Aspect {
 	case o.dueDecides:
 		return lacking("events may be out of order, because " + o.dueDoubt())
 	case doubt == "":
-		return allowed("exact, by " + o.order.String() + o.dueCondition())
+		return allowed("exact, by " + o.order.String() + o.dueCondition() + o.lockCondition())
 	case o.polled && o.table.GrowthOf(o.order.Lead()).Filler == outboxsql.ByTransactionStart:
 		return lacking("events may be out of order").because(doubt + ", which also makes polling slow after a large transaction")
 	case o.polled:
 		return lacking("events may be out of order").because(doubt)
 	}
 	return lacking("a first start or a repair may be out of order").withSlot().because(doubt)
+}
+
+// lockCondition returns what an exact order asks of the writers, or "". A column is filled at the insert, so a writer that locks its
+// aggregate later can have the lower value, and yet commit last.
+func (o *outbox) lockCondition() string {
+	switch {
+	case o.drawsAtCommit, o.order.ByVersion:
+		return ""
+	case o.polled:
+		return ", but only if writers lock their aggregate first"
+	}
+	return ", but before the slot only if writers locked their aggregate first"
 }
 
 // verification judges whether the running bridge can find all new rows, to compare them with their stream.

@@ -204,7 +204,7 @@ func tableChecks() []check {
 			checkPolling,
 		},
 		{
-			"order", "[what the table allows](your-outbox.md#what-your-table-allows): an exact order, verification and recovery",
+			"order", "[what the table allows](your-outbox.md#what-your-table-allows): an exact order, verification and recovery; whether an outbox of `migrate` [draws `seq` at the commit](polling.md#order) if it is polled, and only then",
 			"exact order, verification and recovery all need a column that grows with each insert",
 			[]need{sql, server},
 			checkOrder,

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/tidegate-cdc/tidegate/internal/operate/capability"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
@@ -23,7 +24,26 @@ func orderOf(ctx context.Context, f *Facts, i int, o *source.Outbox) []Finding {
 	if err != nil {
 		return one(couldNotCheck("what its table allows", err))
 	}
-	return one(orderFinding(r, i))
+	return withTrigger(orderFinding(r, i), r.Trigger, t.outbox.Spec)
+}
+
+// withTrigger returns the finding about an outbox's order, and one about the trigger that draws seq at the commit, unless that is as it should be.
+func withTrigger(order Finding, trigger outboxsql.CommitOrder, spec outboxsql.Spec) []Finding {
+	switch {
+	case trigger.Missing:
+		missing := found(Warn, "it does not draw seq at the commit: its trigger tidegate_commit_order is missing, disabled, or another owner's",
+			step(SQL, "%s", spec.CommitOrderSQL()), aside("or run the SQL of tidegate init --sql again"))
+		missing.Why = "if a writer inserts an event before it locks the aggregate, a later event can overtake it"
+		if order.Level == OK { // it calls the order exact
+			return one(missing)
+		}
+		return []Finding{order, missing}
+	case trigger.Needless:
+		needless := found(Warn, "it has the trigger tidegate_commit_order, which only polling by seq needs", step(SQL, "%s", spec.CommitOrderSQL()))
+		needless.Why = "it costs the application an update for each event"
+		return []Finding{order, needless}
+	}
+	return one(order)
 }
 
 // setColumns returns the steps that write lines of YAML under the columns of an outbox.

@@ -29,6 +29,22 @@ func (s *setup) partition() {
 		CREATE TABLE rest PARTITION OF outbox DEFAULT; DROP TABLE plain`)
 }
 
+// likeMigrate gives the outbox the columns of migrate's.
+func (s *setup) likeMigrate() {
+	s.exec(`ALTER TABLE outbox ADD seq bigint GENERATED ALWAYS AS IDENTITY UNIQUE, ADD aggregate_version bigint, ADD headers jsonb, ADD traceparent text`)
+}
+
+// drawSeqAtCommit polls an outbox that has the trigger for that.
+func (s *setup) drawSeqAtCommit() {
+	s.likeMigrate()
+	s.usePolling()
+	s.apply(s.find(s.runDoctor(), noCommitOrder()).Fix[0])
+}
+
+func noCommitOrder() expected {
+	return expected{check: "order", object: "outbox", level: doctor.Warn, seen: "does not draw seq at the commit"}
+}
+
 func TestProposedFixesResolvePollingProblems(t *testing.T) {
 	checkFixes(t, testkit.SharedPostgres(t), testkit.NATS(t), "p", true, []fixCase{
 		{name: "no column published_at", do: func(s *setup) {
@@ -74,6 +90,19 @@ func TestProposedFixesResolvePollingProblems(t *testing.T) {
 			s.exec("ALTER TABLE outbox ALTER id DROP IDENTITY; ALTER TABLE outbox ALTER id SET DEFAULT random() * 1e9")
 			s.set("outboxes[0].order_by", "event_type")
 		}, want: expected{check: "order", object: "outbox", level: doctor.Warn, seen: "no sequence fills column event_type"}},
+		{name: "seq is drawn at the insert", do: func(s *setup) {
+			s.likeMigrate()
+			s.usePolling()
+		}, want: noCommitOrder()},
+		{name: "the trigger is disabled", do: func(s *setup) {
+			s.drawSeqAtCommit()
+			s.exec("ALTER TABLE outbox DISABLE TRIGGER tidegate_commit_order")
+		}, want: noCommitOrder()},
+		{name: "a slot has polling's trigger", do: func(s *setup) {
+			s.drawSeqAtCommit()
+			s.set("source.kind", "wal")
+			s.createPublication(false)
+		}, want: expected{check: "order", object: "outbox", level: doctor.Warn, seen: "only polling by seq needs"}},
 		{name: "no privileges", do: func(s *setup) {
 			s.usePolling()
 			s.useRole("")

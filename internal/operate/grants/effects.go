@@ -114,6 +114,18 @@ func (n *needs) serverParts() (parts []serverPart) {
 				"A later change of the type of one of its columns can fail until you drop it.",
 			},
 			leftOut: "the index of unpublished rows, without which a batch may read the whole outbox",
+		}, serverPart{
+			label: "Triggers",
+			effect: []string{
+				"On an outbox of tidegate migrate that is polled by seq: tidegate_commit_order, with its function. It updates seq in each new row at the commit.",
+				"Creating it blocks writes for a moment. The script waits 2 s for that lock at most.",
+			},
+			leftOut: "the trigger that keeps the events of an outbox of tidegate migrate in the order of their commits",
+		})
+	} else if len(n.outboxes) > 0 {
+		parts = append(parts, serverPart{
+			label:  "Triggers",
+			effect: []string{"If polling has left tidegate_commit_order on an outbox, it is dropped with its function. That blocks reads and writes for a moment."},
 		})
 	}
 	if len(n.features)+len(n.tables) > 0 {

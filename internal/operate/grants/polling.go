@@ -6,7 +6,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
-// polling writes the script for source.kind: poll. The indexes come last: each may fail without harm to the rest.
+// polling writes the script for source.kind: poll. Indexes and triggers come last: each may fail without harm to the rest.
 func (s *script) polling() {
 	marks := s.cfg.Poll.Published == "mark"
 	var lines []string
@@ -36,6 +36,24 @@ func (s *script) polling() {
 	s.rememberTables()
 	for i := range s.cfg.Outboxes {
 		s.privilegedFor(s.cfg.Outboxes[i].Table, "%s", source.SpecOf(s.cfg, &s.cfg.Outboxes[i]).IndexBlock())
+	}
+
+	s.section("4. The order of commits. On an outbox of tidegate migrate, a deferred trigger draws seq again at the commit, so that no event overtakes",
+		"another of its aggregate. It costs the writer an update for each row. TRUNCATE and ALTER TABLE then fail in a transaction that has",
+		"inserted into the outbox. Other tables stay as they are.")
+	for i := range s.cfg.Outboxes {
+		s.privilegedFor(s.cfg.Outboxes[i].Table, "%s", source.SpecOf(s.cfg, &s.cfg.Outboxes[i]).CommitOrderBlock())
+	}
+}
+
+// endCommitOrder drops what polling has added for the order of commits, which a slot has by itself.
+func (s *script) endCommitOrder() {
+	if len(s.outboxes) == 0 {
+		return
+	}
+	s.section("If an outbox was polled, it loses the trigger that draws seq at the commit. With a slot, that only costs the writers time.")
+	for i := range s.cfg.Outboxes {
+		s.sql(block(source.SpecOf(s.cfg, &s.cfg.Outboxes[i]).CommitOrderBlock()))
 	}
 }
 

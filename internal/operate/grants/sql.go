@@ -49,6 +49,7 @@ func SQL(c *config.Config, o SQLOptions) (string, error) {
 	s.monitoring()
 	s.messages()
 	s.maintenance()
+	s.endCommitOrder()
 	return s.end(next), nil
 }
 
