@@ -18,7 +18,8 @@ import (
 // The rows 1 to 3 are stored but not marked, and the stream has only the last of them left.
 func TestRemovedMessagesOfAnInterruptedBatch(t *testing.T) {
 	t.Parallel()
-	const late = `INSERT INTO outbox (seq, aggregate_type, aggregate_id, event_type) OVERRIDING SYSTEM VALUE VALUES (0, 'order', 'a', '0')`
+	const late = `SET LOCAL session_replication_role = replica; -- no trigger draws its seq again
+		INSERT INTO outbox (seq, aggregate_type, aggregate_id, event_type) OVERRIDING SYSTEM VALUE VALUES (0, 'order', 'a', '0')`
 	for name, c := range map[string]struct {
 		queue  bool
 		batch  int

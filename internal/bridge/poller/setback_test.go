@@ -83,7 +83,8 @@ func TestAFaultOfOneOutboxStaysWithIt(t *testing.T) {
 			b.awaitReady()
 			e.WantEvents("t1", "1")
 
-			e.hold("LOCK t1; INSERT INTO t1 (aggregate_type, aggregate_id, event_type) VALUES ('order', 't1', '2');" + role.Replace(c.fault))()
+			const immediate = "SET CONSTRAINTS ALL IMMEDIATE;" // ALTER TABLE refuses a table whose trigger has yet to run
+			e.hold(immediate + "LOCK t1; INSERT INTO t1 (aggregate_type, aggregate_id, event_type) VALUES ('order', 't1', '2');" + role.Replace(c.fault))()
 			testkit.Eventually(t, time.Minute, func() bool { return b.log.has(`"outbox is stopped" table=public.t1`) }, "the outbox is stopped")
 			b.awaitRestriction("outbox public.t1", true)
 			e.insertInto("outbox", 1)

@@ -75,6 +75,8 @@ func TestSwitchFromSlotToPollingPublishesEveryRowOnce(t *testing.T) {
 		}, "%d more rows are published", by)
 	}
 	waitForMore(50)
+	e.grant(pollConfig) // the slot now sees rows whose seq is drawn again
+	waitForMore(50)
 
 	session := testkit.Connect(t, e.URL)
 	do := func(sql string, args ...any) {
@@ -103,7 +105,6 @@ func TestSwitchFromSlotToPollingPublishesEveryRowOnce(t *testing.T) {
 	do("SELECT pg_drop_replication_slot('tidegate')")
 	e.deleteKey("tidegate", "app")
 
-	e.grant(pollConfig)
 	e.start(pollConfig)
 	waitForMore(50)
 	stop()

@@ -115,7 +115,7 @@ func (o *outbox) ordering() Aspect {
 	case o.dueDecides:
 		return lacking("events may be out of order, because " + o.dueDoubt())
 	case doubt == "":
-		return allowed("exact, by " + o.order.String() + o.dueCondition() + o.lockCondition())
+		return allowed(o.exactOrder())
 	case o.polled && o.table.GrowthOf(o.order.Lead()).Filler == outboxsql.ByTransactionStart:
 		return lacking("events may be out of order").because(doubt + ", which also makes polling slow after a large transaction")
 	case o.polled:
@@ -124,16 +124,17 @@ func (o *outbox) ordering() Aspect {
 	return lacking("a first start or a repair may be out of order").withSlot().because(doubt)
 }
 
-// lockCondition returns what an exact order asks of the writers, or "". A column is filled at the insert, so a writer that locks its
+// exactOrder describes an exact order, with what it asks of the writers. A column is filled at the insert, so a writer that locks its
 // aggregate later can have the lower value, and yet commit last.
-func (o *outbox) lockCondition() string {
+func (o *outbox) exactOrder() string {
+	by := "by " + o.order.String() + o.dueCondition()
 	switch {
 	case o.drawsAtCommit, o.order.ByVersion:
-		return ""
+		return "exact, " + by
 	case o.polled:
-		return ", but only if writers lock their aggregate first"
+		return "exact, " + by + ", but only if writers lock their aggregate first"
 	}
-	return ", but before the slot only if writers locked their aggregate first"
+	return "exact, by commit; rows older than the slot " + by + ", only if writers locked their aggregate first"
 }
 
 // verification judges whether the running bridge can find all new rows, to compare them with their stream.
