@@ -46,8 +46,9 @@ func redraws(table string) string {
       AND tgenabled IN ('O', 'A') AND proowner = (SELECT relowner FROM pg_class WHERE oid = ` + table + `)))`
 }
 
-// redrawSettings keep the function from reading a small table whole, which would make SERIALIZABLE writers conflict with each other.
-const redrawSettings = "SET search_path = pg_catalog, pg_temp SET enable_seqscan = off"
+// redrawSettings keep the function from reading a small table whole, which would make SERIALIZABLE writers conflict with each other,
+// and from planning or compiling its queries of the catalog again for each commit.
+const redrawSettings = "SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan"
 
 // redrawBody returns the body of the trigger's function. It runs as the table's owner, because a writer may have only INSERT.
 //
