@@ -36,7 +36,7 @@ func newInitCmd(s *settings) *cobra.Command {
 			"and a sample of rows. It changes nothing in the database. If NATS is a cluster of three JetStream servers, a new stream gets three replicas.\n" +
 			"If the URL names schemas, with schema, currentSchema or search_path, it takes only their outboxes. --outbox and --table win over that.\n" +
 			"\n" +
-			"If nothing shows which rows are to be published, or what polling has to write, it asks. Without a terminal it writes the question\n" +
+			"If a wrong guess would lose events, leak data or publish too early, it asks. Without a terminal it writes the question\n" +
 			"and its answers into the file, which no command accepts until you have chosen one.\n" +
 			"\n" +
 			"With --sql or --nats it reads a configuration instead, and prints SQL for a DBA, or the permissions of a nats-server user: the least\n" +
@@ -178,12 +178,7 @@ func writeConfig(cmd *cobra.Command, s *settings, o setup.Options) error {
 	}
 
 	quiet := s.json || wouldRefuse(o.File, o.Force) // no answer is asked for a file that will not be written
-	answers, err := newPrompter(cmd.InOrStdin(), cmd.ErrOrStderr(), quiet).ask(ctx, setup.Questions(facts, o))
-	if err != nil {
-		return err
-	}
-
-	result, err := setup.Decide(facts, o, answers)
+	result, err := newPrompter(cmd.InOrStdin(), cmd.ErrOrStderr(), quiet).decide(ctx, facts, o)
 	if leftOut, is := errors.AsType[*setup.LeftOutError](err); is {
 		printLeftOut(s.errs, leftOut.Tables)
 	}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -9,7 +10,6 @@ import (
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
-	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
 	"github.com/tidegate-cdc/tidegate/internal/operate/setup"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 )
@@ -28,31 +28,47 @@ func newPrompter(in io.Reader, out io.Writer, quiet bool) *prompter {
 	return &prompter{out: out}
 }
 
-// ask asks the questions of the outboxes. From the first that the user leaves open, all of that outbox stay open.
-func (p *prompter) ask(ctx context.Context, outboxes []detect.Find) (setup.Answers, error) {
+// decide asks about the tables, and then about the whole source, whose questions depend on those answers.
+func (p *prompter) decide(ctx context.Context, facts setup.Facts, o setup.Options) (*setup.Result, error) {
 	answers := setup.Answers{}
-	if p.in == nil {
-		return answers, nil
+	if err := p.ask(ctx, answers, setup.Questions(facts, o)...); err != nil {
+		return nil, err
+	}
+	result, err := setup.Decide(facts, o, answers)
+	if err != nil {
+		return nil, err
 	}
 
-	for _, outbox := range outboxes {
-		for _, question := range outbox.Questions {
-			answer, err := p.choose(ctx, outbox.Table, question)
+	if err := p.ask(ctx, answers, setup.Open{Table: setup.WholeSource, Questions: result.Report.Questions}); err != nil {
+		return nil, err
+	}
+	return setup.Decide(facts, o, answers)
+}
+
+// ask adds the user's answers. From the first question that the user leaves open, all of that table stay open.
+func (p *prompter) ask(ctx context.Context, answers setup.Answers, all ...setup.Open) error {
+	if p.in == nil {
+		return nil
+	}
+
+	for _, open := range all {
+		for _, question := range open.Questions {
+			answer, err := p.choose(ctx, cmp.Or(open.Table, question.Key), question)
 			if err != nil {
-				return nil, err
+				return err
 			}
 			if answer == nil {
 				break
 			}
-			answers[outbox.Table] = append(answers[outbox.Table], *answer)
+			answers[open.Table] = append(answers[open.Table], *answer)
 		}
 	}
-	return answers, nil
+	return nil
 }
 
 // choose returns the answer that the user types, or nil if the question stays open.
-func (p *prompter) choose(ctx context.Context, table string, q config.Question) (*config.Answer, error) {
-	fmt.Fprintln(p.out, screen.Printable(table+": "+q.Text))
+func (p *prompter) choose(ctx context.Context, about string, q config.Question) (*config.Answer, error) {
+	fmt.Fprintln(p.out, screen.Printable(about+": "+q.Text))
 	for i, answer := range q.Answers {
 		fmt.Fprintf(p.out, "  %d  %s\n", i+1, screen.Printable(answer.Meaning))
 	}

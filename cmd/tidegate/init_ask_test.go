@@ -6,17 +6,17 @@ import (
 	"testing"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
-	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
+	"github.com/tidegate-cdc/tidegate/internal/operate/setup"
 )
 
 func TestInitTakesOnlyANumberForAnAnswer(t *testing.T) {
 	for typed, want := range map[string]any{"2\n": "b", "yes\n3\n 1 \n": "a", "\n1\n": nil, "": nil} {
-		f := detect.Find{Table: "public.outbox", Questions: []config.Question{
+		f := setup.Open{Table: "public.outbox", Questions: []config.Question{
 			{Key: "only", Text: "Which\x1b?", Answers: []config.Answer{{Value: "a", Meaning: "first"}, {Value: "b", Meaning: "second"}}},
 		}}
 		var out strings.Builder
-		answers, err := (&prompter{bufio.NewReader(strings.NewReader(typed)), &out}).ask(t.Context(), []detect.Find{f})
-		if err != nil {
+		answers := setup.Answers{}
+		if err := (&prompter{bufio.NewReader(strings.NewReader(typed)), &out}).ask(t.Context(), answers, f); err != nil {
 			t.Fatal(err)
 		}
 

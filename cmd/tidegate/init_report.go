@@ -43,6 +43,9 @@ func printInitReport(out *screen.Screen, r *setup.Report) {
 	for _, note := range r.Notes {
 		printNote(out, note, r.Outboxes)
 	}
+	for _, q := range r.Questions {
+		out.Say("Question about %s: %s", q.Key, q.Text)
+	}
 	out.Next(r.Next)
 }
 

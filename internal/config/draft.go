@@ -27,6 +27,14 @@ type Draft struct {
 	Skipped []DraftItem
 	// Notes are written at the top of the file, for its first reader.
 	Notes []string
+	// Questions take the place of keys outside the lists. Load refuses the file until each is answered.
+	Questions []Question
+}
+
+// Answer sets the key of the first question, which must exist, and removes that question.
+func (d *Draft) Answer(a Answer) {
+	d.Values[d.Questions[0].Key] = fmt.Sprint(a.Value)
+	d.Questions = d.Questions[1:]
 }
 
 // DraftItem is one item of a list.
@@ -41,7 +49,7 @@ type DraftItem struct {
 // questionTag is the value of a key that the user has to choose.
 const questionTag = "!choose"
 
-// Question is a key of an item for which nothing supports a value.
+// Question is a key for which nothing supports a value. The key of an item is relative.
 type Question struct {
 	Key     string   `json:"key"`
 	Text    string   `json:"text"`
@@ -86,7 +94,7 @@ func (d Draft) Write(w io.Writer) error {
 		case "tables[]":
 			p.items(keys, live, d.Tables)
 		default:
-			p.keys(keys, live, DraftItem{Values: d.Values}, d.Annotated)
+			p.keys(keys, live, DraftItem{Values: d.Values, Questions: d.Questions}, d.Annotated)
 		}
 	}
 
@@ -175,20 +183,25 @@ func (p *draftPage) items(keys []Key, indent string, items []DraftItem) {
 		p.notes("  ", item.Notes)
 		p.keys(keys, indent, item, first && p.annotated)
 		for _, q := range item.Questions {
-			p.question(indent+"  ", q)
+			if !q.isInGroup() {
+				p.question(indent+"  ", q)
+			}
 		}
 	}
 }
 
+// isInGroup reports whether the question has to stand below a heading, as feature.table does. Other questions end their item.
+func (q Question) isInGroup() bool { return strings.Contains(q.Key, ".") }
+
 func (p *draftPage) question(indent string, q Question) {
 	p.comment(indent, "? "+q.Text+" Delete the next line, and remove the # before one answer.")
-	fmt.Fprintf(p, "%s%s: %s\n", indent, q.Key, questionTag)
+	fmt.Fprintf(p, "%s%s: %s\n", indent, lastName(q.Key), questionTag)
 	for _, a := range q.Answers {
 		if a.Deletes {
 			a.Meaning += "; with polling, also add the line poll: {published: delete} at the end of the file"
 		}
 		p.comment(indent, "- "+a.Meaning+":")
-		fmt.Fprintf(p, "%s#%s: %s\n", indent, q.Key, InlineYAML(a.Value))
+		fmt.Fprintf(p, "%s#%s: %s\n", indent, lastName(q.Key), InlineYAML(a.Value))
 	}
 }
 
@@ -198,11 +211,12 @@ func (p *draftPage) keys(keys []Key, indent string, item DraftItem, all bool) {
 	group := ""
 	for i, k := range keys {
 		_, path, _ := strings.Cut(k.Path, ".")
-		if item.asks(path) {
+		q, asked := item.question(k)
+		if asked && !q.isInGroup() {
 			continue
 		}
 		value, given := p.value(k, item)
-		shown := given || all || k.Path == "nats.url" // nearly every user has to set it
+		shown := given || all || asked || k.Path == "nats.url" // nearly every user has to set it
 		file := item.Values[k.Path+fileSuffix]
 		if !shown && file == "" {
 			continue
@@ -219,6 +233,10 @@ func (p *draftPage) keys(keys []Key, indent string, item DraftItem, all bool) {
 		}
 		if all {
 			p.comment(at, draftDoc(k))
+		}
+		if asked {
+			p.question(at, q)
+			continue
 		}
 
 		switch {
@@ -237,9 +255,18 @@ func (p *draftPage) keys(keys []Key, indent string, item DraftItem, all bool) {
 	}
 }
 
-// asks reports whether a question takes the place of a key, or of its group.
-func (item DraftItem) asks(path string) bool {
-	return slices.ContainsFunc(item.Questions, func(q Question) bool { return strings.HasPrefix(path+".", q.Key+".") })
+// question returns the question that takes the place of a key, or of its group.
+func (item DraftItem) question(k Key) (q Question, asked bool) {
+	path := k.Path
+	if k.isInList() {
+		_, path, _ = strings.Cut(path, ".")
+	}
+	for _, q := range item.Questions {
+		if strings.HasPrefix(path+".", q.Key+".") {
+			return q, true
+		}
+	}
+	return Question{}, false
 }
 
 // value returns the item's value of a key as YAML, or else the key's default.

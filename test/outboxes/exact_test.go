@@ -122,6 +122,7 @@ func (s *system) claimsExact(table, kind string) *outboxsql.Table {
 	if code != 0 { // it cannot be published in this way
 		return nil
 	}
+	s.accept()
 	var report struct {
 		Outboxes []struct {
 			Allows struct{ Order struct{ Text string } }

@@ -35,6 +35,10 @@ func TestFirstStartDoesWhatInitAndDoctorHaveShown(t *testing.T) {
 			s := newSystem(t, "attempts")
 			out := s.command(append([]string{"init", "--url", s.url, "--role", s.role.Name, "--nats-url", s.nats.URL(), "-o", s.file}, c.flags...)...)
 			s.wantText("init", out, slices.Concat(common, c.plan, []string{"Tidegate-Id: " + c.ids[len(c.ids)-1]})...)
+			if asks := strings.Contains(out, "Question about source.kind"); asks != (c.flags != nil) {
+				t.Errorf("init prints:\n%s", out)
+			}
+			s.accept()
 			if file := read(t, s.file); strings.Count(file, "\n") > 50 {
 				t.Errorf("the file is long:\n%s", file)
 			}
@@ -81,7 +85,8 @@ func TestRowsAreDueInTheZoneThatDoctorAsksFor(t *testing.T) {
 	t.Parallel()
 	s := newSystem(t, "symfony-messenger")
 	testkit.Exec(t, s.url, `DO $$ BEGIN EXECUTE format('ALTER DATABASE %I SET timezone = %L', current_database(), 'America/New_York'); END $$`)
-	s.wantText("init", s.draft("poll"), "Set time_zone")
+	s.wantText("init", s.draft("poll"), "In which zone")
+	s.edit("time_zone: !choose", "") // as in a file that was written by hand
 	testkit.Exec(t, s.url, "UPDATE messenger_messages SET created_at = now() AT TIME ZONE 'UTC', available_at = now() AT TIME ZONE 'UTC' WHERE id = 1")
 	s.grant()
 	s.wantText("doctor", s.command("doctor"), "created_at is then in the future", "outboxes[0].time_zone: UTC")

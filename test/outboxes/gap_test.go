@@ -118,6 +118,7 @@ func TestRowsFromBeforeTheFixOfDoctorKeepTheirOrder(t *testing.T) {
 func (s *system) draftSlot(table string) {
 	s.Helper()
 	s.command("init", "--url", s.url, "--role", s.role.Name, "--nats-url", s.nats.URL(), "--source-kind", "wal", "--outbox", table, "-o", s.file)
+	s.accept()
 	s.env["TIDEGATE_SLOT_SNAPSHOT"] = "publish"
 	s.grant()
 }

@@ -41,6 +41,7 @@ func TestLargeTablesAreVerifiedOrPolledAsThePageSays(t *testing.T) {
 func (s *system) verifyLarge(sh shape) (verdict string) {
 	s.Helper()
 	s.command("init", "--url", s.url, "--role", s.role.Name, "--nats-url", s.nats.URL(), "--outbox", sh.table, "-o", s.file)
+	s.accept()
 	if strings.Contains(read(s.T, s.file), "kind: poll") {
 		return "polled"
 	}

@@ -27,6 +27,7 @@ func TestInitKeepsTheSourceKind(t *testing.T) {
 	want := func(when, kind string, flags ...string) {
 		t.Helper()
 		out := s.command(append([]string{"init", "--url", s.url, "--role", s.role.Name, "-o", s.file, "--json"}, flags...)...)
+		s.accept()
 		s.wantText(when, out, `"source_kind": "`+kind+`"`, `"kind": "event"`)
 	}
 	remove := func() {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -79,10 +80,22 @@ func (s *system) command(args ...string) string {
 	return out
 }
 
-// draft writes the configuration, and returns what init prints.
+// draft writes the configuration, calls accept, and returns what init prints.
 func (s *system) draft(kind string) string {
 	s.Helper()
+	defer s.accept()
 	return s.command("init", "--url", s.url, "--role", s.role.Name, "--nats-url", s.nats.URL(), "--source-kind", kind, "-o", s.file)
+}
+
+// sourceQuestion matches a question about the whole source, up to the # of its first answer.
+var sourceQuestion = regexp.MustCompile(`(?m)^  \w+: !choose\n(?:  # .*\n)*  #`)
+
+// accept gives the first answer to the questions about the whole source: a slot is right, old rows are published, and polling may delete.
+func (s *system) accept() {
+	s.Helper()
+	if err := os.WriteFile(s.file, []byte(sourceQuestion.ReplaceAllString(read(s.T, s.file), "  ")), 0o600); err != nil {
+		s.Fatal(err)
+	}
 }
 
 func (s *system) grant() {

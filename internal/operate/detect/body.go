@@ -82,15 +82,19 @@ func (g *guess) bodyHeaders() {
 	}
 }
 
-// wholeRow is for a table without a payload. It makes the body from the columns, except secrets, generated ones and those that a relay changes.
+// wholeRow is for a table without a payload. It makes the body from the columns, except sensitive and generated ones, and those that a relay changes.
 // g.payload becomes a stand-in without a name, which is no column of the table.
 func (g *guess) wholeRow() {
 	var names []string
 	for _, c := range g.t.columns {
 		changes := g.mark.has(c) || isAmong(c.Name, attemptNames)
-		if SecrecyOf(g.Table, c.Name, c.TypeOID) == Secret {
+		switch {
+		case isSecret(g.Table, c.Name, c.TypeOID):
 			g.note("Column " + c.Name + " is left out of the body, because it looks like a secret.")
-		} else if !c.Generated && !changes {
+		case c.Generated || changes:
+		case mayBeSensitive(g.Table, c.Name, c.TypeOID):
+			g.note("Column " + c.Name + " is left out of the body until you add it to columns.payload, because it may hold secrets or personal data.")
+		default:
 			names = append(names, c.Name)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/operate/evidence"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 )
@@ -73,7 +74,9 @@ func (g *guess) checkID(ctx context.Context, table *evidence.Table) error {
 		g.note("Events are identified by " + counter.Name + ", because " + seen + ".")
 		g.id, g.native = counter, false
 	default:
-		g.reject = seen
+		g.reject, g.native = seen, false
+		g.confirm("columns.id", "Which column identifies an event? The "+seen+". If another column is unique, write its name.",
+			g.id.Name, g.id.Name+" does, and an event that repeats an id may be lost")
 	}
 	return nil
 }
@@ -86,12 +89,14 @@ func (g *guess) checkPayload(ctx context.Context, table *evidence.Table) (err er
 	}
 	if refers {
 		g.reject = "column " + g.payload.Name + " refers to large objects, which tidegate cannot read"
+		g.native = false
+		g.confirm("columns.payload", "Which column holds the body? The "+g.reject+".", g.payload.Name, "publish the numbers of the objects, not their contents")
 	}
 	return err
 }
 
 // checkVersion is for a table that numbers something else than an aggregate's events: those of a transaction, or the payload's schema.
-// It unmaps a version that the rows contradict, and notes weaker doubts.
+// It unmaps a version that the rows contradict, asks about one that falls now and then, and notes one that no row supports.
 func (g *guess) checkVersion(ctx context.Context, table *evidence.Table) error {
 	if g.version == nil || g.numbersEvents() {
 		return nil
@@ -106,7 +111,14 @@ func (g *guess) checkVersion(ctx context.Context, table *evidence.Table) error {
 		g.note("Column " + name + " is not published as the aggregate's version, because " + n.Doubt() + ".")
 		g.version, g.Keys["columns.version"] = nil, ""
 	case n.Falls > 0:
-		g.note(fmt.Sprintf("Check columns.version: %s, and %s falls in %d of %d sampled steps within an aggregate.", skips, name, n.Falls, n.Steps()))
+		g.ask(config.Question{
+			Key:  "columns.version",
+			Text: fmt.Sprintf("Is %s the aggregate's version? It falls in %d of %d sampled steps within an aggregate.", name, n.Falls, n.Steps()),
+			Answers: []config.Answer{
+				{Value: "", Meaning: "no, publish no version"},
+				{Value: name, Meaning: "yes, and " + skips},
+			},
+		})
 	case n.Rises == 0 && !namesAggregate && g.Framework == "":
 		g.note("No row shows that " + name + " rises within an aggregate. It is assumed to, because " + skips + `; otherwise set columns.version: "".`)
 	}
@@ -114,7 +126,7 @@ func (g *guess) checkVersion(ctx context.Context, table *evidence.Table) error {
 }
 
 // checkSeq is for a table whose column seq begins anew in each transaction. Without order_by, it would order the rows.
-// If the rows show that, it sets g.seqFalls so that setOrder chooses another column. Without one, it only adds a note.
+// If the rows show that, it sets g.seqFalls so that setOrder chooses another column. Without one, it asks.
 func (g *guess) checkSeq(ctx context.Context, table *evidence.Table) error {
 	seq := g.t.column(outboxsql.Seq)
 	ordersByOwnNumber := seq != nil && seq.mayRepeat() && g.hasDefaultOrder()
@@ -130,7 +142,8 @@ func (g *guess) checkSeq(ctx context.Context, table *evidence.Table) error {
 		g.seqFalls = true
 		g.note("Rows are not ordered by seq, because " + n.Doubt() + ".")
 	} else {
-		g.note("Set order_by: column seq puts events out of order, because " + n.Doubt() + ".")
+		g.confirm("order_by", "Which column orders the rows? Column seq puts events out of order, because "+n.Doubt()+". If another column grows with each row, write its name.",
+			seq.Name, "seq does, and events that are read from the table may be out of order")
 	}
 	return nil
 }
@@ -144,13 +157,18 @@ func (g *guess) numbering(ctx context.Context, table *evidence.Table, c *column)
 
 // checkTurnover is for a table whose application deletes each row at once, as is usual with Debezium.
 func (g *guess) checkTurnover(ctx context.Context, table *evidence.Table) error {
-	if g.Polled || !g.t.isReadable() { // polling may have deleted the rows itself
+	if g.Polled || g.Deletes || !g.t.isReadable() { // polling or the old relay has deleted the rows
 		return nil
 	}
 	turnover, err := table.Turnover(ctx)
 	if hint := turnover.Hint(); err == nil && hint != "" {
-		g.pollingNotes = append(g.pollingNotes, "Check that the application keeps its rows, because "+hint+". "+
-			"Polling publishes no row that is deleted in the transaction that inserts it. Such rows need a slot (--source-kind wal) and rows: deleted.")
+		g.forPolling = append(g.forPolling, config.Question{
+			Key: "rows",
+			Text: "Does the application keep its rows? It may not, because " + hint + ". " +
+				"Polling publishes no row that is deleted in the transaction that inserts it. " +
+				"For such rows, run init again with --force --source-kind wal, and set rows: deleted.",
+			Answers: []config.Answer{{Value: "kept", Meaning: "yes, a row stays in the table until it is published"}},
+		})
 	}
 	return err
 }

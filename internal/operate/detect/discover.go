@@ -55,11 +55,11 @@ type Find struct {
 	// Questions are what the table does not show, and the user has to decide. For sets them.
 	Questions           []config.Question
 	forSlot, forPolling []config.Question
-	pollingNotes        []string // apply only if it is polled
-	hasUnknown          bool     // some of Keys are unknownColumn
-	lacksAggregate      bool     // no column has the aggregate's type, or none its id
-	hasPositionTable    bool     // a note names the table in which its relay keeps its position
-	isEventStore        bool     // see looksLikeEventStore
+	hasUnknown          bool   // some of Keys are unknownColumn
+	lacksAggregate      bool   // no column has the aggregate's type, or none its id
+	hasPositionTable    bool   // a note names the table in which its relay keeps its position
+	filtered            string // describes the rows that have to wait, and that the key only leaves out
+	isEventStore        bool   // see looksLikeEventStore
 
 	// failures has those Notes that report an error of the search. The file does not get them.
 	failures []string
@@ -112,6 +112,9 @@ func Outboxes(ctx context.Context, conn *pgx.Conn, schemas []string, named ...st
 
 	for _, g := range taken {
 		g.findZone(ctx, conn)
+		if g.Kind == "feature" && lacksSRID(ctx, conn, g.Feature.Table, g.Feature.Geometry) {
+			g.ask(sridQuestion("feature.assume_srid", g.Feature.Table, g.Feature.Geometry))
+		}
 		g.Own, _ = outboxsql.MadeByMigrate(ctx, conn, g.Table) // after an error it counts as the application's table
 		g.isEventStore = g.looksLikeEventStore()               // reads Own, which is false in all earlier steps
 		finds = append(finds, g.Find)

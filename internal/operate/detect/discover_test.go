@@ -67,6 +67,14 @@ func describe(finds []detect.Find, skipped []detect.Skipped) map[string]string {
 	return texts
 }
 
+// accepted returns the draft with the first answer to each question about the whole source.
+func accepted(d config.Draft) config.Draft {
+	for _, q := range d.Questions {
+		d.Answer(q.Answers[0])
+	}
+	return d
+}
+
 // wantFit checks that the files for both source kinds load, and that their mappings fit the tables.
 func wantFit(t *testing.T, conn *pgx.Conn, finds []detect.Find) {
 	t.Helper()
@@ -77,7 +85,7 @@ func wantFit(t *testing.T, conn *pgx.Conn, finds []detect.Find) {
 		}
 		usable, skipped := detect.Usable(decided, polls)
 		var text strings.Builder
-		if err := detect.Draft(usable, skipped, polls).Write(&text); err != nil {
+		if err := accepted(detect.Draft(usable, skipped, polls)).Write(&text); err != nil {
 			t.Fatal(err)
 		}
 		cfg, _, err := config.Load(config.Options{Text: text.String(), Environ: []string{"TIDEGATE_POSTGRES_URL=postgres://localhost/app"}})

@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
-	"github.com/tidegate-cdc/tidegate/internal/pg/sqlcaution"
 )
 
 // Draft returns a configuration for the finds. Without finds it lists no outboxes. polls is set if rows will be read from
@@ -24,12 +23,11 @@ func Draft(finds []Find, skipped []Skipped, polls bool) config.Draft {
 		return d
 	}
 
-	setSnapshot(&d, finds)
-	if deletesAll(finds, polls) {
-		d.Values["poll.published"] = "delete"
-		d.Notes = append(d.Notes, "Nothing marks published rows, so they are not kept: polling DELETES each row after publishing it "+
-			"(poll.published: delete). To keep them, add a column published_at timestamptz and run init again.")
+	if !polls {
+		askAboutSlot(&d, finds)
 	}
+	setDeletion(&d, finds, polls)
+	setSnapshot(&d, finds, polls)
 
 	if columns := markColumns(finds); !polls && columns != nil {
 		d.Notes = append(d.Notes, "A slot never sets "+list(columns)+": for the lag, watch the metric outbox_oldest_unpublished_age_seconds instead.")
@@ -47,45 +45,6 @@ func TakeOverNotes(finds []Find, polls bool) (notes []string) {
 		notes = append(notes, leaveOutSentRows(tables, polls))
 	}
 	return notes
-}
-
-// setSnapshot decides what the first start does with existing rows. It publishes them, unless a table's rows have no order.
-// Then it sets skip, or leaves slot.snapshot unset for the user to choose.
-func setSnapshot(d *config.Draft, finds []Find) {
-	unordered := those(finds, func(f Find) bool { return f.HasRows && f.Numbering != "" })
-	if len(unordered) == 0 {
-		d.Values["slot.snapshot"] = "publish"
-		return
-	}
-
-	// slot.snapshot applies to all outboxes. If skip could leave out rows that are pending or can be published, the user decides.
-	if slices.ContainsFunc(finds, func(f Find) bool { return f.Numbering == "" || f.selects() }) {
-		for _, f := range unordered {
-			d.Notes = append(d.Notes, "The outboxes already have rows: set slot.snapshot to skip (they are not published) or publish. "+
-				"For publish, the rows of "+f.Table+" need an order: "+sqlcaution.Append(f.Numbering+";"))
-		}
-		return
-	}
-
-	d.Values["slot.snapshot"] = "skip"
-	for _, f := range unordered {
-		d.Notes = append(d.Notes, "Rows that are in "+f.Table+" before the first start stay there and are NOT published, "+
-			"because they have no order (slot.snapshot: skip). "+
-			"To publish them, set slot.snapshot to publish, and run: "+sqlcaution.Append(f.Numbering+";"))
-	}
-}
-
-// deletesAll reports whether the file gets poll.published: delete, which applies to all outboxes. One find that is marked or cannot be polled
-// rules that out. A file for a slot gets the key only if the old relay of every find deletes its rows.
-func deletesAll(finds []Find, polls bool) bool {
-	for _, f := range finds {
-		mustKeep := f.Marks || f.NotPolled != ""
-		mayDelete := polls || f.Deletes
-		if mustKeep || !mayDelete {
-			return false
-		}
-	}
-	return true
 }
 
 // stopOldRelay returns the advice for a table that another relay may publish.

@@ -1,8 +1,10 @@
 package detect
 
 import (
+	"cmp"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/jackc/pgx/v5/pgtype"
 
@@ -50,19 +52,61 @@ func (g *guess) findDue() *column {
 // findWaitingRows records why the table's rows may have to wait, which only polling can make them do.
 // It runs after decidePublishing, whose mark and questions it reads.
 func (g *guess) findWaitingRows() {
-	markIsAsked := g.mark.Column == "" && slices.ContainsFunc(g.forPolling, func(q config.Question) bool { return q.Key == "published" })
+	asksMark := func(q config.Question) bool { return q.Key == "published" }
+	markIsAsked := g.mark.Column == "" && slices.ContainsFunc(g.forPolling, asksMark)
 	epoch := g.t.find(func(c *column) bool { return c.isInteger() && dueName.MatchString(c.folded) })
 
 	switch {
 	case g.due != nil && markIsAsked && g.mayBeMark(g.due): // such as publish_at
-		g.note("If " + g.due.Name + " is the time at which a row is to be published, poll with due: " + g.due.Name + ", and write it first in order_by.")
+		for _, questions := range [][]config.Question{g.forSlot, g.forPolling} {
+			if i := slices.IndexFunc(questions, asksMark); i >= 0 {
+				questions[i].Text += " With each answer, rows are published at once. If " + g.due.Name +
+					" is the time at which a row is to be published, also poll with due: " + g.due.Name + ", and write it first in order_by."
+			}
+		}
 	case g.due != nil && g.due.Name != g.mark.Column: // such as available_at
 		g.Due, g.Waits = g.due.Name, "rows that are due later ("+g.due.Name+")"
-	case g.status != nil && g.status.holdsNew(): // new rows are drafts
-		g.Waits = "rows whose " + g.status.Name + " is still " + list(g.status.initial)
 	case epoch != nil: // Laravel's tables count seconds
-		g.note("Rows that are due later (" + epoch.Name + ") are published at once: due needs a timestamp, not a number.")
+		g.confirm("due", "May rows that are due later ("+epoch.Name+") be published at once? To hold them, due needs a timestamp, not a number.",
+			"", "yes, no row has to wait")
 	}
+
+	held, filtered := g.heldRows()
+	g.Waits = cmp.Or(g.Waits, held)
+	if filtered {
+		g.filtered = held
+	}
+}
+
+// heldRows describes the rows that wait until an UPDATE releases them, or returns "". filtered is set if the key only leaves them out.
+func (g *guess) heldRows() (rows string, filtered bool) {
+	s := g.status
+	switch {
+	case len(g.holds) > 0: // such as paused_at
+		return "rows whose " + g.holds[0].Name + " is still set", true
+	case s == nil:
+		return "", false
+	case s.holdsNew(): // new rows are drafts
+		return "rows whose " + s.Name + " is still " + list(s.initial), g.only[s.Name] != nil
+	}
+
+	isUsed := g.mark.has(s.column) || g.only[s.Name] != nil
+	if held := among(s.known, heldLabels); isUsed && held != nil { // the application may insert a row as paused
+		return "rows whose " + s.Name + " is still " + list(held), g.only[s.Name] != nil
+	}
+	return "", false
+}
+
+// harmOfSlot says what a slot does with the rows that have to wait.
+func (f *Find) harmOfSlot() string {
+	var harms []string
+	if f.Waits != f.filtered {
+		harms = append(harms, f.Waits+" are published at once")
+	}
+	if f.filtered != "" {
+		harms = append(harms, f.filtered+" are never published, even after an UPDATE has released them")
+	}
+	return strings.Join(harms, ", and ")
 }
 
 // For returns the outbox as a source kind publishes it, with the questions that this kind needs answered.
@@ -81,10 +125,9 @@ func (f Find) For(polls bool) Find {
 
 	switch {
 	case polls:
-		f.Notes = append(f.Notes, f.pollingNotes...)
 		f.waitForDue()
-	case f.Waits != "":
-		f.note("A slot cannot hold a row: " + f.Waits + " are published at once. Polling holds them (--source-kind poll).")
+	case f.Waits != "" && f.Streamed: // otherwise Draft asks
+		f.note("A slot cannot hold a row: " + f.harmOfSlot() + ". Polling holds them (--source-kind poll).")
 	}
 	return f
 }

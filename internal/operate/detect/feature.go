@@ -37,6 +37,7 @@ func (g *guess) asFeature(all []*relation) bool {
 		g.created = t.column(c.CreatedAt)
 		g.version = t.column(c.FeatureVersion)
 		g.setFeature(c, *features)
+		g.askFeatures(id, all)
 		if t.column("previous_place") == nil && t.column("previous_routing_key") == nil {
 			g.note("A feature that moves or is deleted sends no message to its old area. tidegate doctor prints the fix.")
 		}
@@ -112,44 +113,92 @@ func (g *guess) featureVersion(stem string) string {
 }
 
 // featuresFor returns the features table that an outbox's column refers to: by its foreign key, else by capture triggers, else
-// by its name, else the only candidate.
+// by its name, else the only candidate. At each of the last two steps, the outbox's own schema comes first.
 // It returns nil if none fits, or if several do and nothing decides. stem is parcel for the column parcel_id.
 func featuresFor(t *relation, id *column, stem string, all []*relation) *config.Feature {
-	var fit []*config.Feature   // the tables with a geometry, a version and a key that fits id
-	var plain []*config.Feature // those of them whose version is more than the lock counter of an ORM
-	var captured *config.Feature
-	for _, other := range all {
-		f := completeFeature(other, id)
-		if other == t || f == nil {
-			continue
+	fit := those(all, func(other *relation) bool { return other != t && completeFeature(other, id) != nil })
+	captured := those(fit, func(other *relation) bool { return other.capturedTo == t.Name })
+	meant := t.meantBy(id, stem, all)
+
+	// Each list may decide. A table that is meant, and lacks a version or a key, has no stand-in.
+	for _, candidates := range [][]*relation{
+		those(meant, func(other *relation) bool { return other.Name == id.RefersTo }),
+		those(captured, func(other *relation) bool { return other.HasRows }),
+		captured,
+		those(meant, t.sharesSchema),
+		meant,
+	} {
+		if complete := those(candidates, func(other *relation) bool { return slices.Contains(fit, other) }); len(complete) > 0 {
+			return completeFeature(complete[0], id)
 		}
-		if id.RefersTo == other.Name {
-			return f
-		}
-		if other.capturedTo == t.Name && (captured == nil || other.HasRows) {
-			captured = f
-		}
-		fit = append(fit, f)
-		if f.Version == plainVersion(other) {
-			plain = append(plain, f)
+		if len(candidates) > 0 {
+			return nil
 		}
 	}
 
-	meant := func(other *relation) bool { return t.pointsToFeatures(other, id, stem) }
-	named := slices.IndexFunc(fit, func(f *config.Feature) bool { return t.isRowNameOf(f.Table, stem) })
-	switch {
-	case captured != nil:
-		return captured
-	case named >= 0:
-		return fit[named]
-	case slices.ContainsFunc(all, meant): // it lacks a version or a key, and no other table can stand in for it
-		return nil
-	case len(fit) == 1:
-		return fit[0]
-	case len(plain) == 1:
-		return plain[0]
+	if own := those(fit, t.sharesSchema); len(own) > 0 {
+		fit = own
 	}
-	return nil
+	if len(fit) > 1 { // the lock counter of an ORM is the weaker sign
+		fit = those(fit, func(other *relation) bool { return plainVersion(other) != "" })
+	}
+	if len(fit) != 1 {
+		return nil
+	}
+	return completeFeature(fit[0], id)
+}
+
+// meantBy returns the tables with a geometry to which a column refers: first that of its foreign key, then those of the table's own schema.
+func (r *relation) meantBy(id *column, stem string, all []*relation) []*relation {
+	meant := those(all, func(other *relation) bool { return r.pointsToFeatures(other, id, stem) })
+	distance := func(other *relation) int {
+		switch {
+		case other.Name == id.RefersTo:
+			return 0
+		case r.sharesSchema(other):
+			return 1
+		}
+		return 2
+	}
+	slices.SortStableFunc(meant, func(a, b *relation) int { return distance(a) - distance(b) })
+	return meant
+}
+
+// sharesSchema reports whether both tables are in one schema.
+func (r *relation) sharesSchema(other *relation) bool {
+	schema, _, _ := strings.Cut(r.Name, ".")
+	return strings.HasPrefix(other.Name, schema+".")
+}
+
+// askFeatures asks before the outbox gets the features of another schema, which may be another tenant's. It does not ask if a foreign key or
+// capture triggers show the table, or if there is neither another such outbox nor another such table.
+func (g *guess) askFeatures(id *column, all []*relation) {
+	chosen := all[slices.IndexFunc(all, func(r *relation) bool { return r.Name == g.Feature.Table })]
+	if g.t.sharesSchema(chosen) || id.RefersTo == chosen.Name || chosen.capturedTo == g.Table {
+		return
+	}
+
+	isRival := func(r *relation) bool { return r != g.t && r.holdsEvents() && r.column(id.Name) != nil }
+	fitsKeys := func(r *relation) bool {
+		f := completeFeature(r, id)
+		return f != nil && slices.Equal(f.ID, g.Feature.ID) && f.Version == g.Feature.Version && f.Geometry == g.Feature.Geometry
+	}
+	namesakes := those(all, func(r *relation) bool { return r.bareName() == chosen.bareName() })
+	if len(namesakes) == 1 && !slices.ContainsFunc(all, isRival) {
+		return
+	}
+
+	q := config.Question{
+		Key: "feature.table",
+		Text: "Which table has the features of " + id.Name + "? No foreign key shows it, and a table of another schema may be another tenant's. " +
+			"If it is none of these, write its name.",
+	}
+	for _, r := range slices.Concat(those(all, g.t.sharesSchema), namesakes) {
+		if fitsKeys(r) && len(q.Answers) < mostAnswers {
+			q.Answers = append(q.Answers, config.Answer{Value: r.Name, Meaning: "events get their geometry from " + r.Name})
+		}
+	}
+	g.ask(q)
 }
 
 // pointsToFeatures reports whether a column of the table refers to another table that has a geometry, by foreign key or by name.

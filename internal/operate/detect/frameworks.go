@@ -76,7 +76,13 @@ func dotnetCAP(g *guess) {
 	g.Keys["columns.headers"] = field{Column: g.nameOf("content"), Path: "Headers"}
 	g.extra["Content-Type"] = field{Value: "application/json"}
 	g.mark = mark{Column: g.nameOf("statusname"), Pending: []string{"Scheduled"}, Done: "Succeeded", others: []string{"Delayed", "Queued", "Failed"}}
-	g.note("A slot publishes new Delayed rows at once, and polling leaves them out.")
+
+	const harm = "A slot publishes new Delayed rows at once, and polling leaves them out."
+	if slices.Contains(g.sample(g.t.called("statusname"), labelRows), "Delayed") {
+		g.confirm("due", "May delayed messages be published early, or never? The table has some. "+harm, "", "yes, the application no longer delays messages")
+	} else {
+		g.note(harm)
+	}
 }
 
 func debezium(g *guess) {
@@ -108,8 +114,16 @@ func eventuate(g *guess) {
 func marten(g *guess) {
 	g.Keys["subject"] = "outbox.{column:" + g.nameOf("tenantid") + "}.{event_type}"
 	g.takeAsStore()
-	if c := g.t.called("bdata"); c != nil {
-		g.note("Events with a binary serializer are published with the body {}, because Marten keeps their data in " + c.Name + ".")
+	c := g.t.called("bdata")
+	if c == nil {
+		return
+	}
+
+	harm := "Events with a binary serializer are published with the body {}, because Marten keeps their data in " + c.Name + "."
+	if g.payload != nil && g.count(isSet(c)) > 0 {
+		g.confirm("columns.payload", "May events be published without their data? The table has such events. "+harm, g.payload.Name, "yes, their body is {}")
+	} else {
+		g.note(harm)
 	}
 }
 

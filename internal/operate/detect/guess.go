@@ -20,6 +20,7 @@ type guess struct {
 	due      *column // holds a row until its time
 	status   *status // nil: the table has none
 	mark     mark
+	holds    []*column      // the times and flags in only that an UPDATE may clear, such as paused_at
 	only     filter         // the conditions of the key only that need no question
 	doubtful filter         // further conditions for only, which the user has to confirm
 	doubts   []string       // describe the pending rows that the old relay may leave out, for askDoubts

@@ -22,23 +22,37 @@ func nullOf(c *column) []string {
 	return []string{event.Null}
 }
 
-// settleNull sets a mark that has pending values, or asks whether NULL is one of them.
+// settleNull sets a mark that has pending values, or asks whether NULL is one of them, or the value of unfinished rows.
 func (g *guess) settleNull() {
 	c := g.t.column(g.mark.Column)
 	readings := g.readings(c, g.t.column(g.mark.At), g.mark.Pending)
+	text := nullQuestion(c)
+	if busy := g.unfinished(); len(readings) == 1 && len(busy) > 0 {
+		readings = [][]string{distinct(readings[0], busy), readings[0]}
+		text = "Which values of " + c.Name + " mean that a row waits to be published? There are rows with " + list(busy) + ", which the old relay may never finish."
+	}
 	if len(readings) == 1 {
 		g.mark.Pending = readings[0]
 		g.setMark()
 		return
 	}
 
-	q := config.Question{Key: "published", Text: nullQuestion(c)}
+	q := config.Question{Key: "published", Text: text}
 	for _, pending := range readings {
 		m := g.mark
 		m.Pending = pending
 		q.Answers = append(q.Answers, config.Answer{Value: m, Meaning: g.waitsIf(c, pending), Deletes: g.Deletes})
 	}
 	g.ask(q)
+}
+
+// unfinished returns the values such as processing that sampled rows have, and that the mark would leave out.
+func (g *guess) unfinished() []string {
+	s := g.status
+	if s == nil || s.Name != g.mark.Column {
+		return nil
+	}
+	return those(g.mark.others, func(v string) bool { return busyName.MatchString(fold(v)) && s.group(v).rows > 0 })
 }
 
 // readings returns what the pending values of a column can be, given those that its names, default and indexes show. at is

@@ -15,6 +15,11 @@ func (g *guess) ask(q config.Question) {
 	g.forPolling = append(g.forPolling, q)
 }
 
+// confirm asks a question whose only answer accepts a harm. Its text names the way out, which is no value of the key.
+func (g *guess) confirm(key, text string, value any, meaning string) {
+	g.ask(config.Question{Key: key, Text: text, Answers: []config.Answer{{Value: value, Meaning: meaning}}})
+}
+
 // Answer sets the key of the first open question. It removes that question, which must exist, so call For first. a must be one of its Answers.
 func (f *Find) Answer(a config.Answer) {
 	key := f.Questions[0].Key

@@ -179,7 +179,7 @@ func (r *oldRelay) judge(t *testing.T, conn *pgx.Conn, f detect.Find, polls bool
 		return ids
 	}
 	want, due := []int{fresh, retried}, outboxsql.And(opened.Unpublished(), opened.IsDue())
-	if !polls && r.values[notDue] != nil { // init says so
+	if !polls && r.values[notDue] != nil { // init asks about that
 		want = append(want, notDue)
 	}
 	if got := states(due); !slices.Equal(got, want) {
@@ -204,7 +204,7 @@ func (r *oldRelay) judge(t *testing.T, conn *pgx.Conn, f detect.Find, polls bool
 func draftText(t *testing.T, finds []detect.Find, polls bool) string {
 	t.Helper()
 	var text strings.Builder
-	if err := detect.Draft(finds, nil, polls).Write(&text); err != nil {
+	if err := accepted(detect.Draft(finds, nil, polls)).Write(&text); err != nil {
 		t.Fatal(err)
 	}
 	return text.String()

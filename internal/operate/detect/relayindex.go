@@ -33,6 +33,7 @@ func (g *guess) followIndex() {
 			g.restrict(c, t.values, because)
 		case marked && t.isUnset(): // sent_at IS NULL AND paused_at IS NULL
 			g.restrict(c, t.values, because)
+			g.holds = append(g.holds, c)
 		case marked && (c.isKey() || c.isBool()): // sent_at IS NULL AND region = 'eu', which may only serve one query
 			g.doubt(c, t.values, c.Name+" is not "+list(t.values)+", as an index requires")
 		}

@@ -152,8 +152,6 @@ func (p *Proposal) add(ctx context.Context, conn *pgx.Conn, all []*relation, m m
 		return nil
 	case err != nil:
 		return err
-	case len(t.secretKey) > 0:
-		return omit("its key is in every message, and looks like a secret: "+strings.Join(t.secretKey, ", "), "if it is none, add --table "+shquote.Word(m.table()))
 	case t.conflict != "":
 		return omit("its replica identity would make UPDATE fail because of "+t.conflict,
 			"change that; a table without a geometry can have a primary key and REPLICA IDENTITY DEFAULT instead")
@@ -184,6 +182,7 @@ func isOutbox(ctx context.Context, conn *pgx.Conn, all []*relation, name string)
 
 // check loads a configuration that has only this table.
 func (t Table) check() error {
+	t.Questions = nil
 	var page strings.Builder
 	d := config.Draft{Values: map[string]string{"postgres.url": "postgres://localhost/app"}, Tables: []config.DraftItem{t.Item()}}
 	if err := d.Write(&page); err != nil {

@@ -41,7 +41,7 @@ var (
 var holdsNoSecret = []uint32{pgtype.BoolOID, pgtype.DateOID, pgtype.TimestampOID, pgtype.TimestamptzOID, pgtype.IntervalOID}
 
 // SecrecyOf judges a column by its name, its type, and the name of its table, which is given as schema.table.
-// typ is the OID of the type. init leaves a Secret column out, and publishes a Doubtful one. The first case that fits decides, so token_type is
+// typ is the OID of the type. init publishes only a Harmless column. The first case that fits decides, so token_type is
 // harmless although it names a token.
 func SecrecyOf(table, column string, typ uint32) Secrecy {
 	_, bare, _ := strings.Cut(table, ".")
@@ -71,4 +71,12 @@ var personalColumn = regexp.MustCompile(`(e ?mails?|\bmail|(\b|tele|cell|mobile|
 // typ is the OID of its type.
 func IsPersonal(column string, typ uint32) bool {
 	return typ != pgtype.BoolOID && personalColumn.MatchString(strings.TrimSpace(words(column)))
+}
+
+func isSecret(table, column string, typ uint32) bool { return SecrecyOf(table, column, typ) == Secret }
+
+// mayBeSensitive reports whether a column that is not Secret may hold secrets or personal data.
+func mayBeSensitive(table, column string, typ uint32) bool {
+	secrecy := SecrecyOf(table, column, typ)
+	return secrecy == Doubtful || secrecy == Harmless && IsPersonal(column, typ)
 }

@@ -99,10 +99,8 @@ func refersTo(t *relation, all []*relation) (id *column, features *relation) {
 		if !ok || id.Unique {
 			continue
 		}
-		for _, other := range all {
-			if t.pointsToFeatures(other, id, stem) {
-				return id, other
-			}
+		if meant := t.meantBy(id, stem, all); len(meant) > 0 {
+			return id, meant[0]
 		}
 	}
 	return someFeatures(t, all)

@@ -3,6 +3,7 @@ package detect
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -19,18 +20,26 @@ type Table struct {
 	Keys  map[string]any // as in Find
 	Notes []string
 	Key   []string
+	// Questions are what the user has to decide. Keys lacks their keys.
+	Questions []config.Question
 	// Matched means that a pattern has chosen it.
 	Matched bool
 	// Full means that it has REPLICA IDENTITY FULL after the SQL of init --sql, and GetsFull that this SQL sets it.
 	Full, GetsFull bool
 
-	secretKey []string // the columns of the key that look like secrets
-	conflict  string   // what keeps it from getting the replica identity that it needs; "" if nothing does
+	conflict string // what keeps it from getting the replica identity that it needs; "" if nothing does
 }
 
 // Item returns the table as an item of the configuration's list.
 func (t Table) Item() config.DraftItem {
-	return config.DraftItem{Values: map[string]string{"table": t.Name}, Nested: t.Keys, Notes: t.Notes}
+	return config.DraftItem{Values: map[string]string{"table": t.Name}, Nested: t.Keys, Notes: t.Notes, Questions: t.Questions}
+}
+
+// Answer sets the key of the first question, which must exist, and removes that question. It changes no copy of t.
+func (t *Table) Answer(a config.Answer) {
+	t.Keys = maps.Clone(t.Keys)
+	t.Keys[t.Questions[0].Key] = a.Value
+	t.Questions = t.Questions[1:]
 }
 
 // Request is what init is asked to publish.
@@ -139,7 +148,10 @@ func proposeTable(ctx context.Context, conn *pgx.Conn, name string) (Table, erro
 
 	t := Table{Name: name, Keys: map[string]any{}}
 	t.chooseKey(r)
-	geometry := t.chooseGeometry(r)
+	if err := t.checkKey(r); err != nil {
+		return Table{}, err
+	}
+	geometry := t.chooseGeometry(ctx, conn, r)
 	columns := t.chooseColumns(r)
 	if _, err := r.Shape(ctx, conn, columns, t.Key, geometry); err != nil {
 		return Table{}, err
@@ -161,14 +173,43 @@ func (t *Table) chooseKey(r *catalog.Relation) {
 	}
 }
 
+// checkKey refuses a key that looks like a secret, and asks about one that may be sensitive. No message can leave the key out.
+func (t *Table) checkKey(r *catalog.Relation) error {
+	inKey := func(is func(table, column string, typ uint32) bool) string {
+		return strings.Join(r.Names(func(a catalog.Attribute) bool { return slices.Contains(t.Key, a.Name) && is(t.Name, a.Name, a.Type) }), ", ")
+	}
+
+	if secret := inKey(isSecret); secret != "" {
+		return &slot.RefusedError{
+			Check: "table " + t.Name,
+			Seen:  "its key is in every message, and looks like a secret: " + secret,
+			Fix:   "write its entry under tables by hand, with another unique column as its key, or with this one if it is no secret",
+		}
+	}
+	if doubtful := inKey(mayBeSensitive); doubtful != "" {
+		delete(t.Keys, "key")
+		t.Questions = append(t.Questions, config.Question{
+			Key: "key",
+			Text: "May the key be published? It is in every message, and " + doubtful + " may hold secrets or personal data. " +
+				"If not, name another unique column, or remove the table.",
+			Answers: []config.Answer{{Value: t.Key, Meaning: "yes, every consumer may read it"}},
+		})
+	}
+	return nil
+}
+
 // chooseGeometry takes the first geometry that a slot sends, and returns its name or config.NoGeometry.
-func (t *Table) chooseGeometry(r *catalog.Relation) string {
+func (t *Table) chooseGeometry(ctx context.Context, conn *pgx.Conn, r *catalog.Relation) string {
 	geometry := config.NoGeometry
 	if all := r.Names(func(a catalog.Attribute) bool { return a.Spatial && !a.Unsent }); len(all) > 0 {
 		geometry = all[0]
 		t.noteColumns("Rows are routed by "+geometry+". Other geometries are left out", all[1:]...)
 	}
-	if r.Column(geometry).NoSRID {
+	switch {
+	case !r.Column(geometry).NoSRID:
+	case lacksSRID(ctx, conn, t.Name, geometry):
+		t.Questions = append(t.Questions, sridQuestion("assume_srid", t.Name, geometry))
+	default:
 		t.noteColumns("Geometries without an SRID are read as longitude and latitude, unless you set assume_srid. This column prescribes none", geometry)
 	}
 
@@ -176,32 +217,20 @@ func (t *Table) chooseGeometry(r *catalog.Relation) string {
 	return geometry
 }
 
-// chooseColumns takes the columns that a slot sends, except geometries and secrets, and returns their names.
-// It also sets t.secretKey, so chooseKey must have run.
+// chooseColumns takes the columns that a slot sends, except geometries and those that may be sensitive, and returns their names.
+// chooseKey must have run.
 func (t *Table) chooseColumns(r *catalog.Relation) []string {
-	secrecy := func(a catalog.Attribute) Secrecy { return SecrecyOf(t.Name, a.Name, a.Type) }
-	secrets := r.Names(func(a catalog.Attribute) bool { return secrecy(a) == Secret })
-	doubtful := r.Names(func(a catalog.Attribute) bool { return isWorthChecking(t.Name, a) })
+	secrets := r.Names(func(a catalog.Attribute) bool { return isSecret(t.Name, a.Name, a.Type) })
+	doubtful := without(r.Names(func(a catalog.Attribute) bool { return !a.Spatial && mayBeSensitive(t.Name, a.Name, a.Type) }), t.Key...)
 	unsent := r.Names(func(a catalog.Attribute) bool { return a.Unsent })
-	t.secretKey = those(secrets, func(name string) bool { return slices.Contains(t.Key, name) })
 
-	t.noteColumns("Left out, because they look like secrets", without(secrets, t.Key...)...)
-	t.noteColumns("The key is in every message, and looks like a secret", t.secretKey...)
-	t.noteColumns("Published, but check them for secrets and personal data", without(doubtful, unsent...)...)
+	t.noteColumns("Left out, because they look like secrets", secrets...)
+	t.noteColumns("Left out until you add them to columns, because they may hold secrets or personal data", without(doubtful, unsent...)...)
 	t.noteColumns("Left out, because the slot does not send these generated columns", unsent...)
 
-	columns := r.Names(func(a catalog.Attribute) bool { return !a.Spatial && !a.Unsent && secrecy(a) != Secret })
+	columns := without(r.Names(func(a catalog.Attribute) bool { return !a.Spatial }), slices.Concat(secrets, doubtful, unsent)...)
 	t.Keys["columns"] = append([]string{}, columns...) // without any, the list is empty and not null
 	return columns
-}
-
-// isWorthChecking reports whether a column that init publishes may hold secrets or personal data.
-func isWorthChecking(table string, a catalog.Attribute) bool {
-	secrecy := SecrecyOf(table, a.Name, a.Type)
-	if secrecy == Harmless {
-		return IsPersonal(a.Name, a.Type)
-	}
-	return secrecy == Doubtful
 }
 
 // noteColumns adds a note that ends with the names of columns, if there are any.

@@ -58,7 +58,7 @@ func NeedPolling(finds []Find) string {
 		case f.Inherited:
 			return "Other tables inherit from " + f.Table + ". A slot would not send their rows" + polled
 		case f.Waits != "":
-			return "Table " + f.Table + " can have " + f.Waits + ". A slot would publish them at once" + polled
+			return "Table " + f.Table + " can have " + f.Waits + ". A slot cannot hold them" + polled
 		}
 	}
 	return ""
@@ -73,7 +73,7 @@ func canPollAll(finds []Find) bool {
 	return len(skipped) == 0
 }
 
-// WithoutWaiting skips the finds whose rows a slot would publish early, and that polling could publish with a configuration
+// WithoutWaiting skips the finds whose rows a slot would publish early or never, and that polling could publish with a configuration
 // of their own. Those that are Streamed stay.
 func WithoutWaiting(finds []Find) (rest []Find, skipped []Skipped) {
 	for _, f := range finds {
@@ -82,7 +82,7 @@ func WithoutWaiting(finds []Find) (rest []Find, skipped []Skipped) {
 			continue
 		}
 		reason := "it can have " + f.Waits + ", which only polling holds, and the other tables need a slot: " +
-			f.secondFile() + ", or publish them at once with --source-kind wal"
+			f.secondFile() + ", or, if no row has to wait, add --source-kind wal"
 		skipped = append(skipped, Skipped{f, reason})
 	}
 	return rest, skipped

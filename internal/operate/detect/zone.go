@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 )
 
@@ -25,6 +26,8 @@ type ZoneDoubt struct {
 	Zone    string // the one that the table shows; "" if it shows none
 	Unclear bool   // the table shows nothing, but the server's zone is not UTC
 	Minor   bool   // with Unclear: only the age of rows depends on the zone, and not when they are published
+
+	guessed bool // the rows allow Zone, and others too
 }
 
 // Value describes what time_zone should be set to.
@@ -173,7 +176,7 @@ func (t Times) doubtFromRows(ctx context.Context, conn *pgx.Conn, f timeColumns)
 		}
 		d = &ZoneDoubt{Seen: seen}
 		if outboxsql.IsTrue(row[1]) {
-			d.Zone = "UTC"
+			d.Zone, d.guessed = "UTC", f.createdType == "timestamp"
 		}
 	})
 	return d
@@ -188,20 +191,46 @@ func (t Times) isReadIn(ctx context.Context, conn *pgx.Conn, zone string) (same 
 }
 
 // findZone sets time_zone if the table shows another zone than the server's, and otherwise notes a doubt.
+// If the zone decides when rows are due, and the table does not prove one, polling asks.
 func (g *guess) findZone(ctx context.Context, conn *pgx.Conn) {
 	d, err := Times{Table: g.Table, Due: g.Due, Created: g.created.name()}.Doubt(ctx, conn)
-	switch {
-	case err != nil:
+	if err != nil {
 		g.noteFailure("Its time zone was not checked", err)
-	case d == nil:
+	}
+	if d == nil {
+		return
+	}
+
+	isProven := d.Zone != "" && !d.guessed
+	if g.Due != "" && g.due.Type == "timestamp" && !isProven {
+		g.forPolling = append(g.forPolling, zoneQuestion(ctx, conn, d))
+	}
+	switch {
 	case d.Zone != "":
 		g.Keys["time_zone"] = d.Zone
 		g.note("Check time_zone: without it, " + d.Seen + ".")
 	case d.Minor:
 		g.note(d.Seen + ". Set time_zone to " + d.Value() + ".")
-	case d.Unclear:
-		g.pollingNotes = append(g.pollingNotes, d.Seen+". Set time_zone to "+d.Value()+".")
-	default:
+	case !d.Unclear:
 		g.note("Set time_zone to " + d.Value() + ": " + d.Seen + ".")
 	}
+}
+
+// zoneQuestion asks for the zone of the application. It offers UTC, and the server's zone.
+func zoneQuestion(ctx context.Context, conn *pgx.Conn, d *ZoneDoubt) config.Question {
+	q := config.Question{
+		Key:     "time_zone",
+		Text:    "In which zone does the application write times? That is in doubt: " + d.Seen + ". For another zone, write its name, such as Europe/Berlin.",
+		Answers: []config.Answer{{Value: "UTC", Meaning: "in UTC, as most ORMs do"}},
+	}
+	if (Times{}).isReadIn(ctx, conn, "UTC") {
+		return q
+	}
+
+	var server string
+	if err := conn.QueryRow(ctx, "SELECT "+outboxsql.ServerZone).Scan(&server); err != nil || !strings.Contains(server, "/") {
+		server = "" // the key's default: a zone such as CET means another one as its value
+	}
+	q.Answers = append(q.Answers, config.Answer{Value: server, Meaning: "in the server's zone"})
+	return q
 }

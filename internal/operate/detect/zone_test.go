@@ -8,34 +8,34 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
-func TestAnotherZoneThanTheServersIsSetOrNoted(t *testing.T) {
+func TestAnotherZoneThanTheServersIsSetOrAskedFor(t *testing.T) {
 	t.Parallel()
 	url := testkit.SharedPostgres(t).PlainDatabase(t)
 	const west, east = "America/New_York", "Asia/Tokyo"
 	for _, c := range []struct {
 		server, application, created string
 		key                          any
-		noted                        bool
+		asked                        bool
 	}{
-		{west, "UTC", "timestamp", "UTC", true},
+		{west, "UTC", "timestamp", nil, true},
 		{east, "UTC", "timestamp", nil, true},
-		{east, "UTC", "timestamptz", "UTC", true},
-		{east, "UTC", "timestamp DEFAULT (now() AT TIME ZONE 'utc')", "UTC", true},
+		{east, "UTC", "timestamptz", "UTC", false},
+		{east, "UTC", "timestamp DEFAULT (now() AT TIME ZONE 'utc')", "UTC", false},
 		{"UTC", east, "timestamp", nil, true},
-		{"UTC", west, "timestamp DEFAULT timezone('" + west + "', now())", west, true},
+		{"UTC", west, "timestamp DEFAULT timezone('" + west + "', now())", west, false},
 		{"Etc/UTC", "UTC", "timestamp DEFAULT timezone('utc', now())", nil, false},
 		{"UTC", "UTC", "timestamp", nil, false},
 		{"utc", "UTC", "timestamp", nil, false},
 		{"cet", "CET", "timestamp DEFAULT timezone('Europe/Berlin', now())", nil, false},
-		{"-5", "UTC", "timestamp", "UTC", true},
+		{"-5", "UTC", "timestamp", nil, true},
 	} {
 		testkit.Exec(t, url, `DO $$ BEGIN EXECUTE format('ALTER DATABASE %I SET timezone = %L', current_database(), '`+c.server+`'); END $$`)
 		finds, _ := search(t, testkit.Connect(t, url), "DROP TABLE IF EXISTS outbox; SET timezone = '"+c.application+"';"+
 			"CREATE TABLE outbox (id serial PRIMARY KEY, payload jsonb, available_at timestamp, created_at "+c.created+");"+
 			"INSERT INTO outbox (available_at, created_at) VALUES (now(), now()), (now(), 'infinity'); SET timezone = 'UTC'")
 		f := finds[0].For(true)
-		if noted := strings.Contains(strings.Join(f.Notes, " "), "time_zone"); f.Keys["time_zone"] != c.key || noted != c.noted {
-			t.Errorf("%+v: time_zone is %v, with the notes %q", c, f.Keys["time_zone"], f.Notes)
+		if asked := strings.Contains(askedKeys(f.Questions), "time_zone"); f.Keys["time_zone"] != c.key || asked != c.asked {
+			t.Errorf("%+v: time_zone is %v, with the questions %v", c, f.Keys["time_zone"], f.Questions)
 		}
 	}
 }

@@ -226,7 +226,7 @@ func tableChecks() []check {
 			checkReads,
 		},
 		{
-			"features", "whether geometry can be looked up, by a trial look-up, and whether some real geometries are usable", "feature events need it; a feature hidden by row security would look deleted",
+			"features", "whether geometry can be looked up, by a trial look-up, whether some real geometries are usable, and whether the feature table is that of another tenant", "feature events need it; a feature hidden by row security would look deleted",
 			[]need{sql, server, writable},
 			checkFeatures,
 		},

@@ -23,6 +23,7 @@ func checkFeatures(_ context.Context, f *Facts) []Finding {
 		}
 		return f.withRealGeometries(ctx, o, f.features(ctx, i, o).of(o.Features.Table))
 	})
+	all = append(all, f.eachOutbox(pairingOf)...)
 	if len(all) == 0 {
 		return one(ok("no outbox uses geometry look-ups"))
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 )
 
-// checkSecrets warns of published columns that tidegate init would leave out.
+// checkSecrets warns of published columns that look like secrets.
 func checkSecrets(ctx context.Context, f *Facts) (all []Finding) {
 	for _, o := range f.source.Tables {
 		published := slices.Clone(o.Changes.Columns)

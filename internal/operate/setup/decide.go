@@ -19,7 +19,17 @@ const exampleURL = "postgres://localhost:5432/app"
 const defaultSlot = "tidegate"
 
 // Answers holds the user's answers by table, in the order of its questions. The questions after the last answer stay open.
+// Those to the questions of Report.Questions are under WholeSource.
 type Answers map[string][]config.Answer
+
+// WholeSource stands for all tables in Answers and in Open.
+const WholeSource = ""
+
+// Open is a table, the stream or WholeSource, with the questions that the user has to answer.
+type Open struct {
+	Table     string
+	Questions []config.Question
+}
 
 // Result is what init writes and reports.
 type Result struct {
@@ -33,18 +43,25 @@ type Result struct {
 	nextIfDenied string
 }
 
-// Questions returns the outboxes about which the user has to decide something, each with its Questions. An entry for the stream may follow.
+// Questions returns the outboxes, tables and stream about which the user has to decide something. The questions about the whole source
+// depend on the answers, and are in the report of Decide.
 // It makes the same choices as Decide, so that the answers fit there. It returns nil without a database, and if checkFinds fails, which Decide
 // reports.
-func Questions(f Facts, o Options) []detect.Find {
+func Questions(f Facts, o Options) (open []Open) {
 	d := newDecision(f, o)
 	if f.Database == nil || d.checkFinds() != nil {
 		return nil
 	}
 
 	d.chooseOutboxes()
-	stream := detect.Find{Table: d.streamSubject(), Questions: d.streamQuestions()}
-	return slices.DeleteFunc(append(d.outboxes, stream), func(outbox detect.Find) bool { return len(outbox.Questions) == 0 })
+	for _, outbox := range d.outboxes {
+		open = append(open, Open{outbox.Table, outbox.Questions})
+	}
+	for _, t := range f.Database.Tables {
+		open = append(open, Open{t.Name, t.Questions})
+	}
+	open = append(open, Open{d.streamSubject(), d.streamQuestions()})
+	return slices.DeleteFunc(open, func(o Open) bool { return len(o.Questions) == 0 })
 }
 
 // Decide returns the new configuration and its report. It does no I/O, and changes none of its arguments.
@@ -68,6 +85,9 @@ func Decide(f Facts, o Options, answers Answers) (*Result, error) {
 
 	if err := d.addOptions(); err != nil {
 		return nil, err
+	}
+	for _, answer := range answers[WholeSource] {
+		d.Draft.Answer(answer)
 	}
 	if searchError != nil {
 		d.tell("The database of --postgres-url was not searched for outboxes: " + pgsession.OneLine(searchError).Error() +
@@ -117,6 +137,8 @@ type decision struct {
 	// outboxes go into the draft. Each step may move some of them to skipped.
 	outboxes []detect.Find
 	skipped  []detect.Skipped
+	// tables are those of the facts, with the user's answers.
+	tables []detect.Table
 	// told has the notes that the file does not get.
 	told []string
 }
@@ -232,6 +254,7 @@ func (d *decision) addOptions() error {
 
 	d.Draft.Annotated = d.options.Annotated
 	maps.Copy(d.Draft.Values, keys)
+	d.Draft.Questions = slices.DeleteFunc(d.Draft.Questions, func(q config.Question) bool { return keys[q.Key] != "" })
 	if name := d.options.SourceName; name != "" {
 		d.Draft.Values["source.name"] = name
 	}

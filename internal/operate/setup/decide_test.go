@@ -145,10 +145,10 @@ func TestSourceKind(t *testing.T) {
 		{"the provider has enabled slots", given{provider("render")}, "wal", ""},
 		{"no database shows that it has", given{provider("render"), noDatabase}, "poll", ""},
 
-		{"rows are due later", given{dueLater}, "poll", "A slot would publish them at once"},
+		{"rows are due later", given{dueLater}, "poll", "A slot cannot hold them"},
 		{"but a slot publishes them already", given{dueLater, streamed}, "wal", ""},
 		{"but a script may have used a slot", given{dueLater, force}, "wal", ""},
-		{"and a script has polled them", given{dueLater, force, polled}, "poll", "A slot would publish them at once"},
+		{"and a script has polled them", given{dueLater, force, polled}, "poll", "A slot cannot hold them"},
 		{"but the former file has a slot", given{dueLater, overwrites("wal", "")}, "wal", ""},
 		{"but a table needs a slot", given{dueLater, withTable}, "wal", "Which columns hold secrets"},
 	}, func(r *Result) (string, []string) { return r.Report.SourceKind, r.Report.Notes })
@@ -412,5 +412,27 @@ func TestRowsThatMustWaitAreSkippedBesideATable(t *testing.T) {
 	isOutbox := func(s Skipped) bool { return s.Table == "public.outbox" }
 	if len(result.Report.Outboxes) > 0 || !slices.ContainsFunc(result.Report.Skipped, isOutbox) {
 		t.Errorf("got %+v", result.Report)
+	}
+}
+
+func TestAnswersReachTheSourceAndItsTables(t *testing.T) {
+	srid := config.Question{Key: "assume_srid", Answers: []config.Answer{{Value: 4326}}}
+	in := given{
+		outbox(func(f *detect.Find) { f.HasRows, f.Numbering = true, "ALTER" }),
+		func(in *input) {
+			in.Database.Tables = []detect.Table{{Name: "public.roads", Keys: map[string]any{}, Questions: []config.Question{srid}}}
+		},
+	}.input()
+	if open := Questions(in.Facts, in.Options); len(open) != 1 || open[0].Table != "public.roads" {
+		t.Fatalf("the questions are %+v", open)
+	}
+
+	result, err := Decide(in.Facts, in.Options, nil)
+	if err != nil || len(result.Report.Questions) != 1 || !strings.HasPrefix(result.Report.Next, "choose an answer for each !choose in the file, then tidegate") {
+		t.Fatalf("%+v, %v", result.Report, err)
+	}
+	result, err = Decide(in.Facts, in.Options, Answers{"public.roads": srid.Answers, WholeSource: result.Report.Questions[0].Answers[1:]})
+	if err != nil || result.Report.HasQuestions() || result.Draft.Values["slot.snapshot"] != "skip" || result.Draft.Tables[0].Nested["assume_srid"] != 4326 {
+		t.Errorf("%+v, %v", result.Draft, err)
 	}
 }

@@ -28,7 +28,8 @@ func (d *decision) next(denied bool) string {
 	if r.HasQuestions() {
 		edits += "choose an answer for each !choose in the file, then "
 	}
-	if d.Draft.Values["slot.snapshot"] == "" {
+	asksSnapshot := slices.ContainsFunc(r.Questions, func(q config.Question) bool { return q.Key == "slot.snapshot" })
+	if d.Draft.Values["slot.snapshot"] == "" && !asksSnapshot {
 		edits += "set slot.snapshot in the file, then "
 	}
 

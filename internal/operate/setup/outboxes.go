@@ -65,6 +65,13 @@ func (d *decision) answer(answers Answers) {
 			outbox.Answer(answer)
 		}
 	}
+
+	for _, t := range d.facts.Database.Tables {
+		for _, answer := range answers[t.Name] {
+			t.Answer(answer)
+		}
+		d.tables = append(d.tables, t)
+	}
 }
 
 // skipUnusable skips the outboxes that the source kind cannot publish. It fails if that leaves none, or if a named table is skipped.

@@ -22,8 +22,12 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
+// undecided takes the place of a plan.
+const undecided = "depends on your answer; tidegate doctor then shows the plan"
+
 // Preview adds to the report a message of each table, and the plan of each outbox. What cannot be read becomes a problem or a note there.
-// A table that a pattern has chosen gets no message. An outbox with open questions gets neither.
+// A table that a pattern has chosen gets no message. One with open questions gets neither.
+// No outbox gets a plan while the answers to a question about the whole source differ.
 func (r *Result) Preview(ctx context.Context) {
 	ctx, cancel := waitlimit.WhileAnswered(ctx, readSilence)
 	defer cancel()
@@ -35,7 +39,7 @@ func (r *Result) Preview(ctx context.Context) {
 			found := &list[i]
 			switch {
 			case len(found.Questions) > 0:
-				found.Existing = "depends on your answer; tidegate doctor then shows the plan"
+				found.Existing = undecided
 			case invalid != nil:
 				found.Problem = "the file is not valid yet: " + pgsession.OneLine(invalid).Error()
 			case found.Summary == nil:
@@ -49,19 +53,28 @@ func (r *Result) Preview(ctx context.Context) {
 
 	previews.close(ctx)
 
-	if invalid == nil && len(r.Report.Outboxes) > 0 {
+	if slices.ContainsFunc(r.Report.Questions, func(q config.Question) bool { return len(q.Answers) > 1 }) {
+		for i := range r.Report.Outboxes {
+			r.Report.Outboxes[i].Existing = undecided
+		}
+	} else if invalid == nil && len(r.Report.Outboxes) > 0 {
 		r.readPlans(ctx, src)
 	}
 }
 
-// load loads the draft as run will, but without the outboxes that have questions. It logs in as the search has, because the role of the
-// draft may not exist yet.
+// load loads the draft as run will, but without the outboxes and tables that have questions, and with the first answer to the others.
+// It logs in as the search has, because the role of the draft may not exist yet.
 func (r *Result) load() (*source.Source, error) {
 	draft := r.Draft
 	draft.Values = maps.Clone(draft.Values)
 	delete(draft.Values, "postgres.password_file")
 	draft.Streams = nil // a preview needs none of its settings, and it may have a question
-	draft.Outboxes = slices.DeleteFunc(slices.Clone(draft.Outboxes), func(o config.DraftItem) bool { return len(o.Questions) > 0 })
+	asks := func(item config.DraftItem) bool { return len(item.Questions) > 0 }
+	draft.Outboxes = slices.DeleteFunc(slices.Clone(draft.Outboxes), asks)
+	draft.Tables = slices.DeleteFunc(slices.Clone(draft.Tables), asks)
+	for _, q := range draft.Questions {
+		draft.Answer(q.Answers[0])
+	}
 
 	var text strings.Builder
 	if err := draft.Write(&text); err != nil {

@@ -24,7 +24,9 @@ type Report struct {
 	Tables     []Found   `json:"tables,omitempty"` // of kind table
 	Skipped    []Skipped `json:"skipped"`
 	Notes      []string  `json:"notes"`
-	Next       string    `json:"next,omitempty"`
+	// Questions are the open ones about the whole source.
+	Questions []config.Question `json:"questions,omitempty"`
+	Next      string            `json:"next,omitempty"`
 
 	// asksAboutStream means that the stream has an open question, which Notes names.
 	asksAboutStream bool
@@ -68,7 +70,8 @@ type Skipped struct {
 
 // HasQuestions reports whether the user has to choose an answer in the file.
 func (r *Report) HasQuestions() bool {
-	return r.asksAboutStream || slices.ContainsFunc(r.Outboxes, func(outbox Found) bool { return len(outbox.Questions) > 0 })
+	asks := func(f Found) bool { return len(f.Questions) > 0 }
+	return r.asksAboutStream || len(r.Questions) > 0 || slices.ContainsFunc(slices.Concat(r.Outboxes, r.Tables), asks)
 }
 
 // reportTables reports what is published, and what is not.
@@ -88,14 +91,15 @@ func (d *decision) reportTables() {
 		})
 	}
 
-	for _, t := range d.facts.Database.Tables {
+	for _, t := range d.tables {
 		r.Tables = append(r.Tables, Found{
-			Table:    t.Name,
-			Kind:     "table",
-			Guessed:  t.Keys,
-			Existing: "the first start publishes all (slot.snapshot: skip publishes none)",
-			Notes:    append([]string{}, t.Notes...),
-			Summary:  summaryOf(t),
+			Table:     t.Name,
+			Kind:      "table",
+			Guessed:   t.Keys,
+			Existing:  "the first start publishes all (slot.snapshot: skip publishes none)",
+			Notes:     append([]string{}, t.Notes...),
+			Questions: t.Questions,
+			Summary:   summaryOf(t),
 		})
 	}
 
@@ -113,9 +117,9 @@ func leftOut(p detect.Proposal) (tables []Skipped) {
 	return tables
 }
 
-// summaryOf returns the line of a table that a pattern has chosen, or nil for a named one.
+// summaryOf returns the line of a table that a pattern has chosen, or nil for one that is named or has questions.
 func summaryOf(t detect.Table) []string {
-	if !t.Matched {
+	if !t.Matched || len(t.Questions) > 0 {
 		return nil
 	}
 
@@ -138,6 +142,7 @@ func summaryOf(t detect.Table) []string {
 func (d *decision) finishReport() {
 	r := d.Report
 	r.SourceKind = cmp.Or(d.Draft.Values["source.kind"], "wal")
+	r.Questions = d.Draft.Questions
 	r.Notes = append([]string{}, d.Draft.Notes...)
 	d.Draft.Notes = slices.DeleteFunc(d.Draft.Notes, func(note string) bool { return slices.Contains(d.told, note) })
 	if r.File != Stdout {

@@ -40,7 +40,7 @@ func (d *decision) addTables() error {
 		return usage("--table needs a replication slot, and this source is polled", "fill an outbox with triggers instead: see docs/capture.md")
 	}
 
-	for _, t := range db.Tables {
+	for _, t := range d.tables {
 		isOutbox := slices.ContainsFunc(d.outboxes, func(outbox detect.Find) bool { return outbox.Table == t.Name })
 		if isOutbox {
 			return usage(screen.Printable(t.Name)+" is given with --table and with --outbox", "keep one of the two")

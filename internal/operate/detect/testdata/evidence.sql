@@ -8,7 +8,7 @@ CREATE TABLE numbers_each_transaction_outbox (id uuid PRIMARY KEY DEFAULT gen_ra
 -- schema_version_outbox: empty columns.version: version | rows rises in none of 3
 CREATE TABLE schema_version_outbox (id serial PRIMARY KEY, aggregate_id text DEFAULT 'a', version int NOT NULL DEFAULT 1, payload jsonb, created_at timestamptz, sent_at timestamptz);
 
--- created_again_outbox: columns.version: version | rows version falls in 1 of | empty It is assumed to
+-- created_again_outbox: empty columns.version: version | rows key: columns.version | rows It falls in 1 of | empty It is assumed to
 CREATE TABLE created_again_outbox (LIKE schema_version_outbox INCLUDING ALL);
 
 -- native_outbox: rows columns.version: "" | !It is assumed to
@@ -44,7 +44,7 @@ CREATE TABLE numbers_outbox (id serial PRIMARY KEY, payload text, sent_at timest
 CREATE TABLE referred_to_outbox (id serial PRIMARY KEY, payload jsonb);
 CREATE TABLE receipts (event int REFERENCES referred_to_outbox ON DELETE CASCADE);
 
--- debezium_outbox: empty has the columns of Debezium's outbox | empty rows: deleted
+-- debezium_outbox: empty key: rows | empty has the columns of Debezium | empty rows: deleted
 CREATE TABLE debezium_outbox (id uuid PRIMARY KEY, aggregatetype text, aggregateid text, type text, payload jsonb, seq bigserial, sent_at timestamptz);
 
 -- emptied_outbox: rows is empty after 2 inserts

@@ -52,6 +52,7 @@ CREATE TABLE conditions_outbox (LIKE event INCLUDING ALL, sent_at timestamptz, t
 CREATE INDEX ON conditions_outbox (id) WHERE sent_at IS NULL AND tries < 3 AND paused_at IS NULL;
 --> published: {column: sent_at}
 --> only: {paused_at: null, tries: [0, 1, 2]}
+--> waits: rows whose paused_at is still set
 --> note: Only rows whose tries is 0, 1, 2 are published, because the index of the old relay has that condition.
 --> note: Only rows whose paused_at is NULL are published, …
 

@@ -105,4 +105,5 @@ CREATE TABLE paused_outbox (LIKE event INCLUDING ALL, paused boolean NOT NULL DE
 CREATE INDEX ON paused_outbox (id) WHERE sent_at IS NULL AND NOT paused;
 --> published: {column: sent_at}
 --> only: {paused: ["false"]}
+--> waits: rows whose paused is still set
 --> note: Only rows whose paused is false are published, because the index of the old relay has that condition.
