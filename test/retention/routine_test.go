@@ -192,7 +192,7 @@ func newRoutine(t *testing.T, s *scenario) *routine {
 	r.sql("ALTER TABLE %s ADD attempts int, ADD available_at timestamptz, ADD tenant text DEFAULT 'acme'", s.layout.table)
 	r.settings = settings{
 		"postgres.url": r.Role.URL, "nats.url": o.NATSURL, "outboxes[].table": s.layout.table, "retention.keep": "1ms",
-		"streams[].name": env.Stream, "streams[].max_age": "0",
+		"streams[].name": env.Stream, "streams[].max_age": "0", "streams[].replicas": 1,
 		"streams[].duplicate_window": "1s", // so that the server hides no repeat
 	}
 	r.settings.apply(s.layout.settings)

@@ -9,8 +9,9 @@ import (
 
 // maxAgeQuestion is asked if a new stream must have a size. It then either fills up, or deletes events that nobody has read.
 var maxAgeQuestion = config.Question{
-	Key:  "max_age",
-	Text: "The NATS account requires a size for each stream, so a stream that keeps every event fills up. How long should it keep them?",
+	Key: "max_age",
+	Text: "The NATS account requires a size for each stream, so a stream that keeps every event fills up. How long should it keep them? " +
+		"With a limit, also delete old rows as docs/maintenance.md shows, or an inbox may apply them again after a recovery.",
 	Answers: []config.Answer{
 		{Value: "168h", Meaning: "a week; a consumer that is down for longer loses events"},
 		{Value: "720h", Meaning: "30 days; a consumer that is down for longer loses events"},
