@@ -75,7 +75,7 @@ func TestSwitchFromSlotToPollingPublishesEveryRowOnce(t *testing.T) {
 		}, "%d more rows are published", by)
 	}
 	waitForMore(50)
-	e.grant(pollConfig) // the slot now sees rows whose seq is drawn again
+	e.role.Grant(t, e.fill(pollConfig), nil) // the slot now sees rows whose seq is drawn again
 	waitForMore(50)
 
 	session := testkit.Connect(t, e.URL)
@@ -105,6 +105,7 @@ func TestSwitchFromSlotToPollingPublishesEveryRowOnce(t *testing.T) {
 	do("SELECT pg_drop_replication_slot('tidegate')")
 	e.deleteKey("tidegate", "app")
 
+	e.grant(pollConfig)
 	e.start(pollConfig)
 	waitForMore(50)
 	stop()
