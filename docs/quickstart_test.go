@@ -50,6 +50,10 @@ func followQuickStart(t *testing.T, flags string) {
 	}
 	sh.want(grants, 0, `next: tidegate doctor\n$`)
 	sh.want(strings.Replace(grants, "postgres@", "app@", 1), 0, `next: tidegate doctor\n$`)
+	if flags != "" { // the table has a mark of its former relay
+		sh.want(commands[2], 3, `accept\s+--yes`)
+		sh.want(submatch("`(tidegate accept --yes)`", page), 0, "Accepted the takeover")
+	}
 	sh.want(commands[2], 0, `\nNext: tidegate run\n$`)
 	bridge := sh.start("exec " + commands[3])
 	bridge.WaitLog(t, time.Minute, "tidegate explain ID")

@@ -29,7 +29,8 @@ func newAcceptCmd(s *settings) *cobra.Command {
 			"and changes neither streams nor database. tidegate run then resumes from the slot. If the slot is lost or missing, or has left rows\n" +
 			"out, you still need tidegate recover.\n" +
 			"\n" +
-			"With source.kind: poll there is no checkpoint, and --yes lets the bridge publish to a stream that was recreated or restored.",
+			"With source.kind: poll there is no checkpoint, and --yes lets the bridge publish to a stream that was recreated or restored.\n" +
+			"Before the first start, it also confirms a takeover: the rows that are marked as published are then taken for another relay's.",
 		Args: noArgs,
 	}
 
@@ -90,6 +91,8 @@ func printAcceptance(out *screen.Screen, a *accept.Acceptance, list, accepted bo
 	case len(a.Findings) == 0:
 		out.Verdict(screen.Good, "", "There is nothing to accept: database, streams and checkpoint of source "+a.Source+" agree.")
 		return
+	case accepted && a.IsTakeover():
+		out.Verdict(screen.Good, "", "Accepted the takeover: the marked rows count as another relay's, and are not published.")
 	case accepted:
 		out.Verdict(screen.Doubtful, "", "Accepted the loss below, so the bridge can start again. No missing row was published.")
 	default:
@@ -116,6 +119,9 @@ func printAcceptance(out *screen.Screen, a *accept.Acceptance, list, accepted bo
 
 // beforeAcceptance returns the next step while the loss is not accepted.
 func beforeAcceptance(a *accept.Acceptance) string {
+	if a.IsTakeover() {
+		return "tidegate accept --yes if another relay has published these rows; tidegate recover --yes if tidegate has"
+	}
 	acceptingIsEnough := a.KeepsNoRows && a.NoSlot == nil && a.Gap() == ""
 	if acceptingIsEnough {
 		return "tidegate accept --yes accepts the loss, if you cannot bring back what was lost"
@@ -130,7 +136,7 @@ func afterAcceptance(a *accept.Acceptance) string {
 		return "tidegate recover --yes creates the slot again; then start the bridge"
 	case a.KeepsNoRows && a.Gap() != "":
 		return "tidegate recover --yes closes the gap; then start the bridge"
-	case a.KeepsNoRows:
+	case a.KeepsNoRows || a.IsTakeover():
 		return "start the bridge"
 	}
 	for _, f := range a.Findings {

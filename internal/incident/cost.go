@@ -252,6 +252,13 @@ func (p *Plan) countTwice(s *State, o *Outbox) {
 			"under %s of its own. --yes publishes %s, even with --dismiss",
 			them(o.Marked), units.Agree(o.Marked, "a message id", "message ids"), them(o.Marked)))
 	}
+	if slices.Contains(s.Undecided, o.Table) && n > 0 {
+		p.repeatOf("other_relay", o.Table, 0, "some marked rows of ", " may be another relay's, which has sent them under message ids of its own. "+
+			"If all are, run tidegate accept --yes instead")
+	}
+	if s.GapOfLastMarks && !s.Dismiss && o.Doubtful > 0 {
+		p.repeatOf("other_relay", o.Table, 0, "rows of ", " that an operator or another relay has marked, if NATS was not restored. --dismiss leaves them out")
+	}
 	p.sentAgain(s, o.Table, st, o.Kept)
 	fillsGap := s.Gap != "" && s.Slot != Polled && o.Missing > 0
 	if fillsGap && st.isOnlyTrimmed() {

@@ -37,6 +37,10 @@ type State struct {
 	OnlyGap bool
 	// GapOfReplay means that the open gap is that of a replay which has compared nothing else.
 	GapOfReplay bool
+	// GapOfLastMarks means that only marked rows without a message have opened the gap.
+	GapOfLastMarks bool
+	// Undecided names the polled outboxes whose marks may be another relay's, because NATS has no trace of the source.
+	Undecided []string
 	// Dismiss is the operator's choice not to publish doubtful rows.
 	Dismiss bool
 	// All is the operator's choice to publish every row that the streams lack, whatever its age.

@@ -60,12 +60,17 @@ func timestamptz(at time.Time) string {
 
 func (t *Table) asTime(value string) string {
 	switch {
-	case t.CreatedInMillis(): // to_timestamp fails for a value out of range
-		return "CASE WHEN " + value + " BETWEEN -62135596800000 AND 253402300799999 THEN to_timestamp(" + value + " / 1000.0) END"
+	case t.CreatedInMillis():
+		return millisAsTime(value)
 	case t.CreatedWithoutZone():
 		return "(" + value + t.inZone() + ")"
 	}
 	return value + "::timestamptz"
+}
+
+// millisAsTime converts milliseconds since 1970. A value out of range becomes NULL, because to_timestamp would fail.
+func millisAsTime(value string) string {
+	return "CASE WHEN " + value + " BETWEEN -62135596800000 AND 253402300799999 THEN to_timestamp(" + value + " / 1000.0) END"
 }
 
 // Created returns the condition that compares CreatedAt with a time. It can use an index.

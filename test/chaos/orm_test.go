@@ -63,6 +63,11 @@ func newORMApp(t *testing.T, v variant, random *rand.Rand) *ormApp {
 }
 
 func (s *ormApp) run(plan []string) {
+	if s.kind == "poll" { // a former relay has finished some rows
+		if code, out := s.Program.Run(s.t, patience, testkit.Call{Args: []string{"accept", "--yes"}, Config: s.Config}); code != 0 {
+			s.t.Fatalf("accept --yes ends with %d:\n%s", code, out)
+		}
+	}
 	s.startBridge()
 	s.process.WaitReady(s.t, patience)
 	s.write()

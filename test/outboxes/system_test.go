@@ -98,11 +98,15 @@ func (s *system) accept() {
 	}
 }
 
+// grant grants the privileges. For polling, it also confirms the takeover of the rows that the framework has marked, if there are any.
 func (s *system) grant() {
 	s.Helper()
 	grants := s.file + ".sql"
 	s.command("init", "--sql", "--force", "-o", grants)
 	leastprivilege.RunScript(s, s.url, read(s.T, grants))
+	if strings.Contains(read(s.T, s.file), "kind: poll") {
+		s.command("accept", "--yes")
+	}
 }
 
 // start grants the privileges, asks the doctor, and starts the bridge.

@@ -112,6 +112,7 @@ func TestNewTenantStartsAndAMovedDatabaseIsRefused(t *testing.T) {
 		other := app.neighbor("other") // has the same ids, and takes over from another relay
 		other.write("outbox", "now()")
 		testkit.Exec(t, other.URL, "UPDATE outbox SET sent_at = now() WHERE id <= 5")
+		other.AcceptTakeover(t)
 		other.publish(15)
 
 		moved := app.neighbor("shop")
@@ -145,6 +146,7 @@ func TestMarksAfterTheFirstEventAreNoTakeover(t *testing.T) {
 	n := newTenant(t, env.Mark)
 	n.write("outbox", "now()")
 	testkit.Exec(t, n.URL, "UPDATE outbox SET sent_at = now() WHERE id <= 5") // by another relay
+	n.AcceptTakeover(t)
 	n.publish(5)
 	n.write("outbox", "now()")
 	testkit.Exec(t, n.URL, "UPDATE outbox SET sent_at = now() WHERE id > 10") // as if a restore had lost their messages

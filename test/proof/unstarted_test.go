@@ -69,6 +69,9 @@ func TestARepairRepeatsNoRowOfAnotherRelayBeforeTheFirstStart(t *testing.T) {
 		s.wantRepairRefused(missing.Window{})
 		s.wantRepairRefused(missing.Window{All: true})
 
+		if kind == polling {
+			inprocess.AcceptAll(t, s.config(), "another relay")
+		}
 		s.insert("first", young)
 		s.runBridge()
 		s.must(s.repairAsIs(missing.Window{}))

@@ -25,17 +25,6 @@ var fewCells = []string{
 	"poll-foreign-same-name-without-stream-parked",
 }
 
-// likeFirstStart holds the cells that cannot be told from a first start, and how many events may stay missing in each. A slot follows
-// slot.snapshot, and polling takes the marks for those of another relay. docs/recovery.md lists them too.
-var likeFirstStart = map[string]int{
-	"wal-own-same-name-without-slot-stream-checkpoint-parked":      0,
-	"wal-own-other-name-without-slot-stream-checkpoint-parked":     0,
-	"wal-foreign-same-name-without-slot-stream-checkpoint-parked":  0,
-	"wal-foreign-other-name-without-slot-stream-checkpoint-parked": 0,
-	"poll-foreign-same-name-without-stream-parked":                 earlierRows,
-	"poll-foreign-other-name-without-stream-parked":                earlierRows,
-}
-
 // A source publishes, stops, loses some of its traces, and starts again. The operator does only what the bridge prints.
 func TestSecondStartWithAnythingAbsent(t *testing.T) {
 	t.Parallel()
@@ -72,7 +61,7 @@ func TestSecondStartWithAnythingAbsent(t *testing.T) {
 			}
 			s.awaitPublished()
 			env.Stop(s, bridge)
-			s.wantEachOnce(likeFirstStart[c.name])
+			s.wantEachOnce()
 		})
 	}
 }
@@ -179,8 +168,8 @@ func (s *system) recoverAsPrinted() *plan {
 	return nil
 }
 
-// wantEachOnce checks that the stream holds one message of each row. The first mayLack rows may have none.
-func (s *system) wantEachOnce(mayLack int) {
+// wantEachOnce checks that the stream holds one message of each row.
+func (s *system) wantEachOnce() {
 	s.observeAll()
 	for _, r := range s.rows {
 		var ids []string
@@ -189,8 +178,7 @@ func (s *system) wantEachOnce(mayLack int) {
 				ids = append(ids, m.id)
 			}
 		}
-		excused := len(ids) == 0 && r.number <= mayLack
-		if len(ids) != 1 && !excused {
+		if len(ids) != 1 {
 			s.Errorf("the stream holds %s %d times: %v", r, len(ids), ids)
 		}
 	}

@@ -44,7 +44,7 @@ func TestRepeatsAreCountedOnceTheSlotIsFree(t *testing.T) {
 	}
 
 	s.recoverAsPrinted()
-	s.wantEachOnce(0)
+	s.wantEachOnce()
 }
 
 // holdSlot returns a connection that holds the slot until it is closed, and confirms nothing.

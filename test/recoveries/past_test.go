@@ -99,13 +99,14 @@ func (s *system) writeOldRows(kind nature) {
 	s.write(s.main, oldRows, kind)
 }
 
-// writeSkippedRows writes the rows of another relay. For polling, they have its marks.
+// writeSkippedRows writes the rows of another relay. For polling, they have its marks, and the operator confirms the takeover.
 func (s *system) writeSkippedRows() {
 	s.writeOldRows(skipped)
 	if s.mode.Polls() {
 		for _, o := range s.outboxes() {
 			testkit.Exec(s, s.URL, "UPDATE "+o.name+" SET "+o.mark()+" = now()")
 		}
+		s.AcceptTakeover(s)
 	}
 }
 

@@ -203,7 +203,7 @@ func TestOracleOfThePublishedTableFails(t *testing.T) {
 
 func TestOracleOfASecondStartFails(t *testing.T) {
 	servers := planted.New(t)
-	for reason, rows := range map[string][]int{"": {2, 3, 4}, "row 2 .* 0 times": {1, 3, 4}, "row 1 .* 2 times": {1, 2, 3, 4, 1}} {
+	for reason, rows := range map[string][]int{"": {1, 2, 3, 4}, "row 2 .* 0 times": {1, 3, 4}, "row 1 .* 2 times": {1, 2, 3, 4, 1}} {
 		var messages []*nats.Msg
 		for _, n := range rows {
 			messages = append(messages, messageOf(n))
@@ -212,7 +212,7 @@ func TestOracleOfASecondStartFails(t *testing.T) {
 		testkit.CheckOracle(t, reason, func(t testing.TB) {
 			o := newOutcome(t)
 			o.System, o.app.rows = servers.System, o.rows
-			o.wantEachOnce(1)
+			o.wantEachOnce()
 		})
 	}
 }

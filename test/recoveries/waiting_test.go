@@ -49,7 +49,7 @@ func TestPollerWaitsBesideAnEmptyNATS(t *testing.T) {
 			}
 			s.awaitPublished()
 			if c.returns || c.mode == env.Mark {
-				s.wantEachOnce(0)
+				s.wantEachOnce()
 			}
 			s.wantNothingToDo()
 			if s.bridges.exits() > 0 {

@@ -180,6 +180,7 @@ func newDamagedSource(t *testing.T, mode env.Mode) *damagedSource {
 	if !mode.Polls() {
 		s.Env["TIDEGATE_SLOT_VERIFY_INTERVAL"] = "1s"
 	}
+	s.AcceptTakeover(t)
 	s.bridge = s.Start(t)
 	s.publishRow(outboxTable)
 	s.publishRow(outboxTable)

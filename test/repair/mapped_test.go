@@ -28,6 +28,7 @@ func takeOver(t *testing.T, mode env.Mode, outboxes string) (*env.System, *testk
 		INSERT INTO "Out" VALUES ('a', 'NEW', 1), ('sent', 'SENT', 2), ('c', 'NEW', 3), ('failed', 'FAILED', 4);
 		INSERT INTO "Out" VALUES ('foreign', 'NEW', 5, 'other', 'no JSON')`,
 	})
+	s.AcceptTakeover(t)
 	p := s.Start(t)
 	if mode.Polls() {
 		p.WaitLog(t, time.Minute, "events may be published out of order")

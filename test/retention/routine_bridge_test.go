@@ -84,6 +84,9 @@ func (r *routine) configure() {
 // launchBridge starts a process with the present settings.
 func (r *routine) launchBridge() {
 	r.configure()
+	if r.bridge == nil {
+		r.AcceptTakeover(r)
+	}
 	p := r.Launch(quietly{r.TB})
 	r.bridge = p
 	r.tell("bridge %d starts", p.PID())

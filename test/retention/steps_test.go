@@ -117,6 +117,9 @@ func (h *history) restart(between func()) {
 		env.Stop(h, h.bridge)
 	}
 	between()
+	if h.bridge == nil {
+		h.AcceptTakeover(h)
+	}
 	h.bridge = h.Start(h)
 }
 

@@ -325,6 +325,8 @@ func TestTakeoverByPolling(t *testing.T) {
 				SELECT 'order', '1', 'OrderPlaced', '{}', unnest(ARRAY['sent', 'sent', 'pending', 'pending', 'failed', 'pending '])`)
 		s.do(initialize + " --outbox events --source-kind poll")
 		s.sql(s.quietly("tidegate init --sql"))
+		s.do("tidegate run")
+		s.do("tidegate accept --yes")
 		s.do("tidegate doctor")
 		s.do("tidegate status")
 		s.start(`"msg":"polling"`)

@@ -35,7 +35,21 @@ func (s Store) OpenPolledGap(ctx context.Context, gap *missing.Gap) error {
 	if first, err := s.NeverPolled(ctx); err != nil || !first {
 		return err
 	}
+	return s.OpenGapOver(ctx, open, gap)
+}
 
+// ClosedGap returns the record of the gap for OpenGapOver. It returns nil if a gap is open.
+func (s Store) ClosedGap(ctx context.Context) (*OpenGap, error) {
+	stored, err := s.readGap(ctx)
+	if err != nil || stored.Why != "" {
+		return nil, err
+	}
+	return stored, nil
+}
+
+// OpenGapOver ends gap at the present moment, and merges it into a record that the caller has read. It writes nothing if another process
+// has written the record since. That process has found the same loss, or has repaired it.
+func (s Store) OpenGapOver(ctx context.Context, read *OpenGap, gap *missing.Gap) error {
 	sql, err := s.source.ConnectSQL(ctx, "takeover")
 	if err != nil {
 		return err
@@ -44,7 +58,7 @@ func (s Store) OpenPolledGap(ctx context.Context, gap *missing.Gap) error {
 	if err := gap.End(ctx, sql); err != nil {
 		return err
 	}
-	if err := s.widenGap(ctx, open, gap); !errors.Is(err, publish.ErrChanged) { // ErrChanged means that another instance has stored the gap
+	if err := s.widenGap(ctx, read, gap); !errors.Is(err, publish.ErrChanged) {
 		return err
 	}
 	return nil

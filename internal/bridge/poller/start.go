@@ -30,6 +30,9 @@ type Starter struct {
 	// hasPolled is set once a session of this process has opened its outboxes. Before that, a faulty outbox suggests a wrong
 	// configuration, and fails the start. After that, it stops only that outbox.
 	hasPolled bool
+	// searchWasCut is set if a session has ended while searchRollback was running. The search may have held the role's last connection, so
+	// the next session goes without it.
+	searchWasCut bool
 }
 
 // NewStarter returns a starter. Nothing is connected yet.
@@ -92,6 +95,8 @@ func (s *Starter) runPoller(ctx context.Context, cp *publish.Checkpoint, found s
 	if err := s.res.ShowGap(ctx); err != nil {
 		return err
 	}
+	stopSearch := s.searchRollback(ctx, found)
+	defer stopSearch()
 	s.res.CheckPermissions(ctx)
 	stopChecks := s.checkPoller(ctx)
 	defer stopChecks()
@@ -120,7 +125,7 @@ func (s *Starter) checkWipedAfter(ctx context.Context, cause error) error {
 
 // checkPolling makes the checks that precede the first write. It makes sure that neither the source's name nor its tables
 // are in use by another source. It then reads the definitions of the outboxes, and checks the id columns of those that are
-// not locked.
+// not locked. A first start also refuses marks that may be either another relay's or its own.
 func (s *Starter) checkPolling(ctx context.Context) (found survey, err error) {
 	sql, err := s.res.Source.ConnectSQL(ctx, "poll")
 	if err != nil {
@@ -146,7 +151,10 @@ func (s *Starter) checkPolling(ctx context.Context) (found survey, err error) {
 		return found, err
 	}
 	found.locked, found.neverPolled = locked, neverPolled
-	return found, found.checkIDs(ctx, s.res, sql, found.readable(s.res.Source.Outboxes))
+	if err := found.checkIDs(ctx, s.res, sql, found.readable(s.res.Source.Outboxes)); err != nil || !neverPolled {
+		return found, err
+	}
+	return found, s.res.Earlier().CheckDecided(ctx, sql)
 }
 
 // checkOwner returns an error if the source is published from another PostgreSQL server, was published from a slot, or if another

@@ -19,6 +19,9 @@ const (
 	MarksWithoutMessages Cause = "rows are marked as published, but NATS has no record or message of this source"
 	// EventsWithoutRecords is why a polling source doubts a stream that has outlived the bucket of parked rows.
 	EventsWithoutRecords Cause = "NATS has events of this source, but has lost the record of how many"
+	// LastMarksWithoutMessages is why a polling source doubts a NATS that agrees with its own records. An operator or another relay may
+	// also have set those marks, so no row of this gap is certain to be lost.
+	LastMarksWithoutMessages Cause = "the last rows that are marked as published have no message: NATS was restored, or someone else has marked them"
 	// NotCompared is the cause with which a replay records its gap if it has compared nothing else. A comparison of all rows closes it.
 	NotCompared Cause = "the slot was replaced, and older rows are not compared yet"
 	// RecordDamaged is the cause of the gap with which an operator replaces a damaged record.

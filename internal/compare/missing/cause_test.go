@@ -24,6 +24,7 @@ func TestCausesAreStoredAsReleasesHaveStoredThem(t *testing.T) {
 		{missing.Restored, "PostgreSQL was probably restored", false}, // since 0.4.0
 		{missing.MarksWithoutMessages, "rows are marked as published, but NATS has no record or message of this source", true},
 		{missing.EventsWithoutRecords, "NATS has events of this source, but has lost the record of how many", true}, // since 0.6.0
+		{missing.LastMarksWithoutMessages, "the last rows that are marked as published have no message: NATS was restored, or someone else has marked them", false},
 		{missing.RecordDamaged, "the record of the gap was damaged", false},
 		{missing.NotCompared, "the slot was replaced, and older rows are not compared yet", false},
 	} {

@@ -77,7 +77,11 @@ func (f *facts) selectForVerify(atRisk rowsAtRisk) selection {
 func (f *facts) selectForRecovery(atRisk rowsAtRisk) selection {
 	begins := f.beginning(atRisk)
 	older := all(f.neverRemovedRows(), f.ownRows())
-	return f.selectFrom(begins, begins.since, atRisk.with(older))
+	s := f.selectFrom(begins, begins.since, atRisk.with(older))
+	if gap := f.request.gap; gap != nil && gap.Why == LastMarksWithoutMessages && !f.request.window.Doubtful {
+		s.expected = all(s.expected, not(atRisk.possible)) // someone else may have marked them, so the operator can dismiss them
+	}
+	return s
 }
 
 // selectFrom returns the selection for a window that begins where the stream does. The rows that an incident has certainly cost are expected

@@ -27,6 +27,9 @@ func (a *Acceptance) Apply(ctx context.Context) error {
 		return errorpolicy.ToExit(err)
 	}
 	defer lock.Release()
+	if err := a.recordTakeovers(ctx); err != nil {
+		return errorpolicy.ToExit(err)
+	}
 	return errorpolicy.ToExit(a.apply(lock.In(ctx), a.gap))
 }
 

@@ -41,6 +41,9 @@ func (a *Acceptance) readPolled(ctx context.Context) (err error) {
 		a.Findings = append(a.Findings, history.Finding{What: lost.Error(), Lost: cost, Purged: purged})
 		a.diverges(incident.LossIn(lost.Stream, lost.Reason))
 	}
+	if err := a.findUndecided(ctx); err != nil {
+		return err
+	}
 	return a.findPolledGap(ctx)
 }
 
@@ -80,7 +83,10 @@ func (a *Acceptance) findPolledGap(ctx context.Context) error {
 			a.addLoss(sc.Name, a.lossOf(recorded, state.First <= 1))
 		case noRecords && isAbsent:
 			a.addLoss(sc.Name, missing.Loss{Whole: true})
-			a.diverges(incident.StreamLost.Incident(sc.Name + " does not exist" + neverStarted))
+			a.diverges(incident.StreamLost.Incident(sc.Name + " does not exist" + a.ifNeverStarted()))
+		case len(a.undecidedIn(sc.Name)) > 0:
+			a.addLoss(sc.Name, missing.Loss{Whole: true})
+			a.diverges(incident.LossIn(sc.Name, earlier.DescribeUndecided(a.undecidedIn(sc.Name))))
 		case traced != nil && traced.Losses[sc.Name] != (missing.Loss{}):
 			a.addLoss(sc.Name, traced.Losses[sc.Name])
 			a.diverges(incident.LossIn(sc.Name, traced.Why.String()))
@@ -88,7 +94,7 @@ func (a *Acceptance) findPolledGap(ctx context.Context) error {
 	}
 
 	if noBucket && anyStreamIsUsed {
-		a.diverges(incident.BucketLost.Incident("it does not exist, so a loss in the streams cannot be seen" + neverStarted))
+		a.diverges(incident.BucketLost.Incident("it does not exist, so a loss in the streams cannot be seen" + a.ifNeverStarted()))
 	}
 	return nil
 }

@@ -152,6 +152,7 @@ func (a *Acceptance) readStreams(ctx context.Context) error {
 	if open != nil {
 		a.State.Gap = open.String()
 		a.State.GapOfReplay = open.Why == missing.NotCompared
+		a.State.GapOfLastMarks = open.Why == missing.LastMarksWithoutMessages
 	}
 
 	for _, sc := range a.source.Config.Streams {

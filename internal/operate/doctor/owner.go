@@ -10,7 +10,7 @@ import (
 )
 
 // checkOwner reports what run would find out about another owner of the source, the slot or the polled rows, or about
-// other message ids that they had.
+// other message ids that they had. That includes marks that may be another relay's.
 func checkOwner(ctx context.Context, f *Facts) []Finding {
 	if f.asOperator {
 		return one(couldNotCheck("whether the source has another owner, because this is not the bridge's user", nil, asBridge()))
@@ -19,6 +19,9 @@ func checkOwner(ctx context.Context, f *Facts) []Finding {
 	err := start.OwnerError(ctx, f.source, f.sql, f.nats, f.server)
 	if err == nil {
 		err = earlier.In(f.source, f.nats).CheckIDs(ctx, f.sql)
+	}
+	if err == nil {
+		err = earlier.In(f.source, f.nats).CheckDecided(ctx, f.sql)
 	}
 	switch {
 	case errorpolicy.IsCoded(err):

@@ -207,7 +207,15 @@ func (r *Removal) foresee(ctx context.Context, stream string, left earlier.Trace
 // foreseeMarks says what polling will make of marked rows.
 func (r *Removal) foreseeMarks(ctx context.Context, stream string, left earlier.Traces) error {
 	for _, o := range r.source.Kept() {
-		left.OwnMarks = o.StreamName == stream && r.hasOwnMarks(ctx, o)
+		if o.StreamName != stream {
+			continue
+		}
+		own, marked := r.readMarks(ctx, o)
+		if marked && !own && !left.Events {
+			r.NextStart = append(r.NextStart, "the bridge refuses to start, because rows of "+o.Table.Name+" are marked as published, and stream "+stream+
+				" lacks them. tidegate accept --yes leaves them out, and "+incident.Command+" --yes publishes them again")
+		}
+		left.OwnMarks = marked && own
 		if earlier.Classify(left) == earlier.Wiped {
 			r.NextStart = append(r.NextStart, "a gap opens, because rows of "+o.Table.Name+" are marked as published, and stream "+stream+" lacks them. "+
 				closeGap+". Without --dismiss, consumers get the events again that they have processed")
@@ -216,17 +224,16 @@ func (r *Removal) foreseeMarks(ctx context.Context, stream string, left earlier.
 	return ctx.Err()
 }
 
-// hasOwnMarks reports whether tidegate migrate has created an outbox, and a row of it is marked as published. It is false for a table that cannot
-// be read, as after a reset. Only a note of the plan depends on it.
-func (r *Removal) hasOwnMarks(ctx context.Context, o *source.Outbox) (marked bool) {
+// readMarks reports whether tidegate migrate has created an outbox, and whether a row of it is marked as published. None is in a table that
+// cannot be read, as after a reset. Only a note of the plan depends on it.
+func (r *Removal) readMarks(ctx context.Context, o *source.Outbox) (own, marked bool) {
 	t, _ := o.Fitting(ctx, r.sql)
 	if t == nil || !t.Has(t.MarkColumn()) {
-		return false
+		return false, false
 	}
-	own, _ := outboxsql.MadeByMigrate(ctx, r.sql, t.Name)
-	readable, _ := t.MayRead(ctx, r.sql)
-	if own && readable {
+	own, _ = outboxsql.MadeByMigrate(ctx, r.sql, t.Name)
+	if readable, _ := t.MayRead(ctx, r.sql); readable {
 		_ = r.sql.QueryRow(ctx, "SELECT EXISTS (SELECT"+t.From()+" WHERE "+t.Done()+")").Scan(&marked)
 	}
-	return marked
+	return own, marked
 }

@@ -24,7 +24,7 @@ type Settled struct {
 
 // settledRecord is among the answers, which every bridge may write.
 func settledRecord(source string) kvrecord.Record[Settled] {
-	key := answerKey + source + ".settled"
+	key := SettledKey(source)
 	return kvrecord.Record[Settled]{Key: key, Holds: "the record of which parked rows and requests are finished", Step: "run: " + kvrecord.DeleteCommand(key)}
 }
 
@@ -77,3 +77,6 @@ func (s *Settled) Advance(ctx context.Context, c *publish.Conn, source string, l
 	}
 	return err
 }
+
+// SettledKey returns the key of a source's Settled.
+func SettledKey(source string) string { return answerKey + source + ".settled" }

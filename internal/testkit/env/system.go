@@ -161,6 +161,17 @@ func (s *System) Start(t testing.TB) *testkit.Process {
 	return p
 }
 
+// AcceptTakeover confirms that another relay has marked rows, which polling needs before its first start. Otherwise it changes nothing.
+func (s *System) AcceptTakeover(t testing.TB) {
+	t.Helper()
+	if !s.Mode.Polls() {
+		return
+	}
+	if code, out := s.Program.Run(t, startTimeout, testkit.Call{Args: []string{"accept", "--yes"}, Config: s.Config, Env: s.Env}); code != 0 {
+		t.Fatalf("accept --yes exited with code %d:\n%s", code, out)
+	}
+}
+
 // AwaitActive waits until a bridge has begun to stream or poll.
 func (s *System) AwaitActive(t testing.TB, p *testkit.Process) {
 	t.Helper()
