@@ -91,6 +91,29 @@ func TestAPollerOpensAGapIfNATSHasGoneBack(t *testing.T) {
 	}
 }
 
+// The rows' times show that they came after all that the stream has removed.
+func TestAGapIsOpenedAlthoughOlderMessagesHaveExpired(t *testing.T) {
+	t.Parallel()
+	s := markedScene(t, "")
+	s.poll("expired")
+	s.expire()
+	backup := s.nats.Backup(t)
+	s.reconnect()
+	s.poll("lost")
+	s.exec("UPDATE outbox SET created_at = now() + interval '1 h', sent_at = now() + interval '2 h' WHERE id = 'lost'")
+	s.restoreNATS(backup)
+	s.awaitGap()
+}
+
+// The table is too large to be read whole, and none of its newest rows is marked.
+func TestAGapIsOpenedBehindABacklog(t *testing.T) {
+	t.Parallel()
+	s := markedScene(t, "ALTER TABLE outbox SET (fillfactor = 10);")
+	s.poll("first")
+	s.exec(markByHand("lost") + "INSERT INTO outbox (id, aggregate_type) SELECT n, 'cart' FROM generate_series(1, 25000) n")
+	s.awaitGap()
+}
+
 func TestRowsThatSomeoneElseHasMarkedCanBeDismissed(t *testing.T) {
 	t.Parallel()
 	s := markedScene(t, "")
