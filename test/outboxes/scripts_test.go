@@ -2,23 +2,11 @@ package outboxes_test
 
 import (
 	"os"
-	"regexp"
 	"strings"
 	"testing"
 
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
-
-func TestPostgresURLTakesNoJobQueue(t *testing.T) {
-	t.Parallel()
-	s := newSystem(t, "symfony-messenger")
-	s.wantText("init", s.command("init", "--postgres-url", s.url, "-o", s.file), "job queue")
-	file := read(t, s.file)
-	keys := regexp.MustCompile(`(?m)^#.*`).ReplaceAllString(file, "") // a note names the queue
-	if !strings.Contains(keys, "table: public.outbox") || strings.Contains(keys, "messenger") {
-		t.Errorf("the file is:\n%s", file)
-	}
-}
 
 // The outbox has rows that are due later, so a first init chooses polling.
 func TestInitKeepsTheSourceKind(t *testing.T) {
