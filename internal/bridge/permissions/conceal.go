@@ -3,7 +3,6 @@ package permissions
 import (
 	"errors"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -37,20 +36,22 @@ func (all patterns) describe(subject string) string {
 	return "a subject that the log names"
 }
 
-// Conceal returns err for the routes that need no login. If NATS has refused the subject of a row, or no stream takes it, the text names its
-// pattern instead. The result wraps err.
+// Conceal returns err for the routes that need no login. If NATS has refused the subject of a row, or no stream takes it, the text is a new one
+// that names its pattern. The result wraps err.
 func (w *Watcher) Conceal(err error) error {
-	subject := refusedSubject(err)
-	if uncovered, ok := errors.AsType[*publish.NotCoveredError](err); ok {
-		subject = uncovered.Subject
-	}
-	if subject == "" {
-		return err
-	}
-
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return concealedError{err, strings.ReplaceAll(err.Error(), strconv.Quote(subject), w.patterns.describe(subject))}
+	if e, ok := errors.AsType[*publish.NotCoveredError](err); ok {
+		if shown := w.patterns.describe(e.Subject); shown != e.Subject {
+			return concealedError{err, "check message: stream " + e.Stream + " has no subject that covers " + shown}
+		}
+	}
+	if subject := refusedSubject(err); subject != "" {
+		if shown := w.patterns.describe(subject); shown != subject {
+			return concealedError{err, deniedError(shown).Error()}
+		}
+	}
+	return err
 }
 
 type concealedError struct {
