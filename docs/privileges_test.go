@@ -102,6 +102,8 @@ func (n newcomer) next(t *testing.T, line, output string) string {
 	owner := submatch(`Run this script again as (\w+),`, output)
 	statement := submatch(`then run this script again:\n(.*;)\n`, output)
 	switch {
+	case line == "tidegate doctor" && regexp.MustCompile(`tidegate\s+accept\s+--yes`).MatchString(output): // the former relay has marked a row
+		return "tidegate accept --yes"
 	case command != "":
 		return command
 	case owner != "":

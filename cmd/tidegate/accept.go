@@ -136,7 +136,9 @@ func afterAcceptance(a *accept.Acceptance) string {
 		return "tidegate recover --yes creates the slot again; then start the bridge"
 	case a.KeepsNoRows && a.Gap() != "":
 		return "tidegate recover --yes closes the gap; then start the bridge"
-	case a.KeepsNoRows || a.IsTakeover():
+	case a.IsTakeover():
+		return "tidegate run"
+	case a.KeepsNoRows:
 		return "start the bridge"
 	}
 	for _, f := range a.Findings {
