@@ -95,6 +95,12 @@ func TestEveryAggregateIDCrossesACluster(t *testing.T) {
 			if got, want := strings.Contains(findings, "contains @"), cutsSubjects.MatchString(far.Conn().ConnectedServerVersion()); got != want {
 				t.Errorf("doctor warns about @: got %t, want %t:\n%s", got, want, findings)
 			}
+			testkit.Exec(t, s.URL, "INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload) VALUES ('user', 'b@example.com', 'changed', '{}')")
+			s.AwaitAll(t, timeout)
+			_, findings = s.Program.Run(t, timeout, testkit.Call{Args: []string{"doctor", "--json"}, Config: s.Config})
+			if got, want := strings.Contains(findings, "as that of a sampled row does"), cutsSubjects.MatchString(far.Conn().ConnectedServerVersion()); got != want {
+				t.Errorf("doctor fails for a row with @: got %t, want %t:\n%s", got, want, findings)
+			}
 
 			wantApplied(t, s.URL, far, s.JS)
 			env.Stop(t, p)

@@ -9,12 +9,18 @@ func cutsSubjects(olderThan func(major, minor, patch int) bool) bool {
 }
 
 // atSign returns a finding if the connected server cuts subjects, and gets messages from other servers.
-func (f *Facts) atSign() []Finding {
-	if f.natsIsStandalone() || !cutsSubjects(f.nats.OlderThan) {
+// It fails if there is a row whose subject has an @. Otherwise it warns.
+func (f *Facts) atSign(hasRow bool) []Finding {
+	if f.nats == nil || f.natsIsStandalone() || !cutsSubjects(f.nats.OlderThan) {
 		return nil
 	}
-	finding := found(Warn, "in a cluster or as a leaf node, nats-server "+f.nats.ServerVersion()+" delivers a wrong subject if it contains @, as an e-mail address does",
-		step(Do, "upgrade every nats-server to 2.11.2 or later, or to 2.10.28 or a later 2.10"))
+	level, seen := Warn, "in a cluster or as a leaf node, nats-server "+f.nats.ServerVersion()+" delivers a wrong subject if it contains @"
+	if hasRow {
+		level, seen = Fail, seen+", as that of a sampled row does"
+	} else {
+		seen += ", as an e-mail address does"
+	}
+	finding := found(level, seen, step(Do, "upgrade every nats-server to 2.11.2 or later, or to 2.10.28 or a later 2.10"))
 	finding.Why = "tidegate and the package inbox restore such a subject. Other consumers get only a part of it, and their acknowledgement may be lost"
 	return one(finding)
 }

@@ -2,6 +2,8 @@ package doctor
 
 import (
 	"context"
+	"maps"
+	"slices"
 
 	"github.com/tidegate-cdc/tidegate/internal/pg/capture"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -13,12 +15,13 @@ func checkCapture(ctx context.Context, f *Facts) []Finding {
 	if err != nil {
 		return one(couldNotCheck("capture triggers", err))
 	}
-	faults, err := capture.Broken(ctx, f.sql, installed, source.Layers(f.config))
+	layers := source.Layers(f.config)
+	faults, err := capture.Broken(ctx, f.sql, installed, layers)
 	if err != nil {
 		return one(couldNotCheck("capture triggers", err))
 	}
 
-	all := olderPlace(ctx, f)
+	all := olderPlace(ctx, f, layers)
 	for _, fault := range faults {
 		all = append(all, found(Fail, fault.Why, step(Do, "%s", fault.Fix)).of(fault.Table))
 	}
@@ -27,11 +30,15 @@ func checkCapture(ctx context.Context, f *Facts) []Finding {
 		if c.Table == "" {
 			continue
 		}
+		level := Warn
+		if _, ours := layers[c.Outbox]; ours {
+			level = Fail
+		}
 		if !c.Current {
-			all = append(all, found(Warn, "the capture triggers are of an earlier release: a lock timeout stops them, and a row's last event can contradict the table",
+			all = append(all, found(level, "the capture triggers are of an earlier release: a lock timeout stops them, and a row's last event can contradict the table",
 				step(Do, "%s", capture.Again(c.Table))).of(c.Table))
 		} else if c.OldPlace {
-			all = append(all, found(Warn, "the capture triggers are of an earlier release: if a line or polygon moves or is deleted, consumers of its old area may not be told",
+			all = append(all, found(level, "the capture triggers are of an earlier release: if a line or polygon moves or is deleted, consumers of its old area may not be told",
 				step(Do, "%s", capture.Again(c.Table))).of(c.Table))
 		}
 	}
@@ -42,8 +49,8 @@ func checkCapture(ctx context.Context, f *Facts) []Finding {
 	return all
 }
 
-// olderPlace reports a tidegate.place that an earlier release has installed.
-func olderPlace(ctx context.Context, f *Facts) []Finding {
+// olderPlace reports a tidegate.place that an earlier release has installed. layers is as for capture.Broken.
+func olderPlace(ctx context.Context, f *Facts, layers map[string]string) []Finding {
 	var unprojected, indirect bool
 	err := f.sql.QueryRow(ctx, "SELECT "+capture.UnprojectedPlace+", "+capture.IndirectPlace).Scan(&unprojected, &indirect)
 	update := step(Do, "run tidegate migrate up --url … as the owner of the function")
@@ -51,7 +58,11 @@ func olderPlace(ctx context.Context, f *Facts) []Finding {
 	case err != nil:
 		return one(couldNotCheck("the function tidegate.place", err))
 	case unprojected:
-		return one(found(Warn, "tidegate.place is of 0.3.0 or earlier: outside EPSG:4326, consumers of an area may not be told that a feature has left", update))
+		level := Warn
+		if slices.ContainsFunc(slices.Collect(maps.Values(layers)), func(table string) bool { return table != "" }) {
+			level = Fail
+		}
+		return one(found(level, "tidegate.place is of 0.3.0 or earlier: outside EPSG:4326, consumers of an area may not be told that a feature has left", update))
 	case indirect:
 		return one(found(Warn, "tidegate.place is of 0.4.0: it is slow for large shapes, and fails for roles that may not call tidegate.previous_place", update))
 	}

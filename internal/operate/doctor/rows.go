@@ -30,6 +30,8 @@ type sample struct {
 	// newest is false if finding the newest rows took too long.
 	newest  bool
 	leftOut outboxsql.LeftOut
+	// hasAtSign is set if the subject of a row contains an @.
+	hasAtSign bool
 }
 
 // checkRows makes the messages of each outbox's newest rows, with run's own code.
@@ -48,7 +50,11 @@ func rowsOf(ctx context.Context, f *Facts, i int, o *source.Outbox) []Finding {
 	if err != nil {
 		return one(couldNotSample("its rows", err))
 	}
-	return one(s.finding(i, t.outbox))
+	all := one(s.finding(i, t.outbox))
+	if s.hasAtSign {
+		all = append(all, f.atSign(true)...)
+	}
+	return all
 }
 
 // finding returns the worst problem of the sample. outbox is the index in outboxes[]. Only a sample of the newest rows can fail the check.
@@ -91,7 +97,9 @@ func (f *Facts) sample(ctx context.Context, o *source.Outbox, t *outboxsql.Table
 		within := *t
 		within.Spec = t.Within(maxPayload)
 		err := within.Sample(ctx, tx, outboxsql.Sample{Rows: sampleRows, Newest: newest}, func(r outboxsql.Row, large bool) error {
-			s.add(r, f.refusal(ctx, o, r, large))
+			row := new(inflight.Pool).Row(inflight.Record{Outbox: o, Binding: r.Binding, Values: r.Values})
+			s.add(r, f.refusal(ctx, o, row, r, large))
+			s.hasAtSign = s.hasAtSign || strings.Contains(row.Pub.Msg.Subject, "@")
 			return nil
 		})
 		if err != nil {
@@ -117,10 +125,9 @@ func (s *sample) add(r outboxsql.Row, refusal error) {
 	}
 }
 
-// refusal returns why a row cannot be published, or nil. It looks no geometry up.
+// refusal builds the message of r, which is made of read, and returns why it cannot be published, or nil. It looks no geometry up.
 // So for a feature it builds no message, and checks neither subject nor size. large is set if the row exceeds publish.max_row.
-func (f *Facts) refusal(ctx context.Context, o *source.Outbox, read outboxsql.Row, large bool) error {
-	r := new(inflight.Pool).Row(inflight.Record{Outbox: o, Binding: read.Binding, Values: read.Values})
+func (f *Facts) refusal(ctx context.Context, o *source.Outbox, r *inflight.Row, read outboxsql.Row, large bool) error {
 	if large {
 		return limitError{fmt.Errorf("row %.100q is larger than publish.max_row", r.Event.ID), "raise publish.max_row"}
 	}

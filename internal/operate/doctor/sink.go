@@ -35,7 +35,7 @@ func checkNATS(_ context.Context, f *Facts) []Finding {
 	if f.nats.NATS().TLSRequired() {
 		seen += ", TLS"
 	}
-	return slices.Concat(one(ok("%s", seen)), f.atSign(), f.natsCertificates())
+	return slices.Concat(one(ok("%s", seen)), f.atSign(false), f.natsCertificates())
 }
 
 // checkJetStream judges the answers to the earlier requests for streams. It makes no request, so withJetStream can call it for every check.
