@@ -322,7 +322,7 @@ func TestTakeoverByPolling(t *testing.T) {
 		s.sql(`CREATE TABLE events (id serial PRIMARY KEY, aggregate_type text NOT NULL, aggregate_id text NOT NULL, event_type text NOT NULL, payload jsonb,
 				status text NOT NULL DEFAULT 'pending', last_error text);
 			INSERT INTO events (aggregate_type, aggregate_id, event_type, payload, status)
-				SELECT 'order', '1', 'OrderPlaced', '{}', unnest(ARRAY['sent', 'sent', 'pending', 'pending', 'failed', 'pending '])`)
+				SELECT 'order', '1', 'OrderPlaced', '{}', unnest(ARRAY['sent', 'sent', 'pending', 'pending', 'dead', 'pending '])`)
 		s.do(initialize + " --outbox events --source-kind poll")
 		s.sql(s.quietly("tidegate init --sql"))
 		s.do("tidegate run")

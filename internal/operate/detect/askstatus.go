@@ -23,6 +23,7 @@ func (g *guess) askStatus(s *status) {
 	// Only the value of published rows is unknown.
 	g.mark.Pending = readings[0]
 	g.setMark()
+	g.askSlotAboutUnfinished(s)
 	text := "What becomes of a row after it is published? Nothing shows which value of " + s.Name + " means that."
 	g.forPolling = append(g.forPolling, config.Question{Key: "published", Text: text, Answers: forPolling})
 }

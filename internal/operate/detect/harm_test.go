@@ -56,6 +56,8 @@ func TestNoHarmIsSettledByANote(t *testing.T) {
 	search(t, conn, eventTable)
 	const outbox = "CREATE TABLE outbox (LIKE event INCLUDING ALL, sent_at timestamptz"
 	const states = outbox + ", status text NOT NULL DEFAULT 'pending' CHECK (status IN ('pending', 'processing', 'sent')))"
+	const twoStates = outbox + ", status text NOT NULL DEFAULT 'pending' CHECK (status IN ('pending', 'failed')))"
+	const free = outbox + ", status text NOT NULL DEFAULT 'pending'); INSERT INTO outbox (status) VALUES "
 
 	for _, c := range []struct {
 		name, sql        string
@@ -69,6 +71,15 @@ func TestNoHarmIsSettledByANote(t *testing.T) {
 		{"some rows are drafts", outbox + ", status text NOT NULL DEFAULT 'pending' CHECK (status IN ('draft', 'pending', 'sent')))", "source.kind", "", true},
 		{"no row is unfinished", states, "", "", false},
 		{"a row is unfinished", states + "; INSERT INTO outbox (status) VALUES ('processing')", "published", "published", false},
+		{"a row has failed", free + "('sent'), ('failed')", "published", "published", false},
+		{"a row has an unknown status", free + "('sent'), ('stuck')", "published", "published", false},
+		{"a row has failed, and none was sent", free + "('failed')", "published", "published", false},
+		{"two unknown statuses", free + "('fertig'), ('kaputt')", "published", "published", false},
+		{"one unknown status, and no other for sent rows", free + "('fertig')", "", "published", false},
+		{"rows are sent or given up", free + "('sent'), ('delivered'), ('dead'), ('cancelled')", "", "", false},
+		{"an unknown status of sent rows", free + "('sent'), ('acked'); UPDATE outbox SET sent_at = now()", "", "", false},
+		{"no row has failed beside a time", twoStates, "", "", false},
+		{"a row has failed beside a time", twoStates + "; INSERT INTO outbox (status) VALUES ('failed')", "only", "only", false},
 		{"due later", outbox + ", available_at timestamptz)", "source.kind", "", true},
 		{"due in seconds", outbox + ", available_at int)", "due", "due", false},
 		{"no mark", "CREATE TABLE outbox (LIKE event INCLUDING ALL)", "", "poll.published", false},

@@ -66,6 +66,8 @@ func (g *guess) isDecided(c *column) bool {
 func (g *guess) leaveOutByStatus(s *status) {
 	c := s.column
 	switch {
+	case s.hasNoDone() && slices.ContainsFunc(without(s.known, s.pending...), s.mayBeUnfinished):
+		g.doubt(c, distinct(s.pending, nullOf(c)), c.Name+" shows a failure or work in progress")
 	case s.hasNoDone(): // only pending and failed are allowed
 		g.restrict(c, distinct(s.pending, nullOf(c)), "its other values show failures or work in progress")
 	case s.pending != nil && slices.ContainsFunc(s.known, isOtherState): // the old relay may try failed rows again

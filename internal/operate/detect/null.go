@@ -26,10 +26,13 @@ func nullOf(c *column) []string {
 func (g *guess) settleNull() {
 	c := g.t.column(g.mark.Column)
 	readings := g.readings(c, g.t.column(g.mark.At), g.mark.Pending)
-	text := nullQuestion(c)
-	if busy := g.unfinished(); len(readings) == 1 && len(busy) > 0 {
-		readings = [][]string{distinct(readings[0], busy), readings[0]}
-		text = "Which values of " + c.Name + " mean that a row waits to be published? There are rows with " + list(busy) + ", which the old relay may never finish."
+	text := whichValues(c)
+	if len(readings) > 1 {
+		text = nullQuestion(c)
+	}
+	if left := g.unfinished(); len(left) > 0 {
+		readings = slices.Concat(withUnfinished(distinct(readings...), left), readings)
+		text += " There are rows with " + list(visible(left)) + ", which the old relay may not have finished."
 	}
 	if len(readings) == 1 {
 		g.mark.Pending = readings[0]
@@ -44,15 +47,6 @@ func (g *guess) settleNull() {
 		q.Answers = append(q.Answers, config.Answer{Value: m, Meaning: g.waitsIf(c, pending), Deletes: g.Deletes})
 	}
 	g.ask(q)
-}
-
-// unfinished returns the values such as processing that sampled rows have, and that the mark would leave out.
-func (g *guess) unfinished() []string {
-	s := g.status
-	if s == nil || s.Name != g.mark.Column {
-		return nil
-	}
-	return those(g.mark.others, func(v string) bool { return busyName.MatchString(fold(v)) && s.group(v).rows > 0 })
 }
 
 // readings returns what the pending values of a column can be, given those that its names, default and indexes show. at is
@@ -80,5 +74,9 @@ func (g *guess) readings(c, at *column, pending []string) [][]string {
 }
 
 func nullQuestion(c *column) string {
-	return "Which values of " + c.Name + " mean that a row waits to be published? There are rows with NULL, which may be new ones."
+	return whichValues(c) + " There are rows with NULL, which may be new ones."
+}
+
+func whichValues(c *column) string {
+	return "Which values of " + c.Name + " mean that a row waits to be published?"
 }

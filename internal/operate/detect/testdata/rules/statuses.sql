@@ -105,8 +105,9 @@ INSERT INTO from_one_outbox (status, sent_at) VALUES (2, now());
 CREATE TABLE untried_outbox (LIKE event INCLUDING ALL, status text NOT NULL, sent_at timestamptz, last_error text);
 INSERT INTO untried_outbox (status, sent_at, last_error)
   VALUES ('offen', NULL, NULL), ('kaputt', NULL, 'timeout'), ('fertig', now(), NULL);
---> published: {column: status, pending: [offen], done: fertig, at: sent_at}
---> note: Polling and the first start leave out rows whose status is kaputt. …
+--> asks: Which values of status mean that a row waits to be published? There are rows with kaputt, …
+-->   {column: status, pending: [offen, kaputt], done: fertig, at: sent_at}
+-->   {column: status, pending: [offen], done: fertig, at: sent_at}
 
 ---- NULL
 
@@ -155,5 +156,6 @@ INSERT INTO timed_with_errors_outbox (status, processed_at) VALUES (2, now());
 CREATE TABLE timed_with_failure_outbox (LIKE event INCLUDING ALL,
   status int NOT NULL DEFAULT 0, processed_at timestamptz);
 INSERT INTO timed_with_failure_outbox (status, processed_at) VALUES (2, now()), (9, NULL);
---> published: {column: status, pending: ["0"], done: "2", at: processed_at}
---> note: Polling and the first start leave out rows whose status is 9. …
+--> asks: Which values of status mean that a row waits to be published? There are rows with 9, …
+-->   {column: status, pending: ["0", "9"], done: "2", at: processed_at}
+-->   {column: status, pending: ["0"], done: "2", at: processed_at}
