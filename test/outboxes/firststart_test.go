@@ -21,7 +21,7 @@ func (s *system) wantText(what, text string, parts ...string) {
 
 func TestFirstStartDoesWhatInitAndDoctorHaveShown(t *testing.T) {
 	common := []string{
-		"skips 2 rows that status shows as done", "skips 1 row whose status is 1", `skips 1 row that the key "only" leaves out (dead_at)`,
+		"skips 2 rows that status shows as done", `skips 1 row that the key "only" leaves out (dead_at)`,
 		"status and processed_at disagree on 1 row", "shard, last_error",
 	}
 	for name, c := range map[string]struct {
@@ -43,7 +43,8 @@ func TestFirstStartDoesWhatInitAndDoctorHaveShown(t *testing.T) {
 				t.Errorf("the file is long:\n%s", file)
 			}
 			s.grant()
-			s.wantText("doctor", s.command("doctor"), append(c.plan, common...)...)
+			testkit.Exec(t, s.url, "INSERT INTO outbox (id, status, last_error, processed_at) VALUES (5, 1, 'refused', now())")
+			s.wantText("doctor", s.command("doctor"), slices.Concat(c.plan, common, []string{"skips 1 row whose status is 1"})...)
 			bridge := s.start()
 			if got := slices.Sorted(maps.Keys(s.messages(len(c.ids)))); !slices.Equal(got, c.ids) {
 				t.Errorf("published %v, want %v", got, c.ids)

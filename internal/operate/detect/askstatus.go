@@ -89,7 +89,7 @@ func (g *guess) statusAnswers(s *status, readings [][]string) (forSlot, forPolli
 
 // waitsIf describes the answer that some values are the pending ones.
 func (g *guess) waitsIf(c *column, pending []string) string {
-	return fmt.Sprintf("a row waits if %s is %s (%s that)", c.Name, list(pending), rowsHave(g.count(isOneOf(c, pending))))
+	return fmt.Sprintf("a row waits if %s is %s (%s that)", c.Name, list(visible(pending)), rowsHave(g.count(isOneOf(c, pending))))
 }
 
 // likelyPending returns the values to offer for pending rows: those that the table has, and then usual ones, up to mostAnswers. NULL is offered

@@ -1,5 +1,5 @@
 -- A made-up outbox. Its relay sets processed_at at every attempt, and abandons a row with status 1 or with dead_at.
--- Rows 3 and 4 are to be published, and row 7 in a week.
+-- Rows 3 and 4 are to be published, and row 7 in a week. No row has status 1, because init would ask about it.
 
 CREATE TABLE outbox (
   id int PRIMARY KEY,
@@ -19,6 +19,5 @@ INSERT INTO outbox (id, status, last_error, processed_at, dead_at, send_after) V
   (2, 2, NULL, now(), NULL, NULL),
   (3, 0, NULL, NULL, NULL, NULL),
   (4, 0, 'timeout', now(), NULL, NULL),
-  (5, 1, 'refused', now(), NULL, NULL),
   (6, 0, 'refused', now(), now(), NULL),
   (7, 0, NULL, NULL, NULL, now() + interval '7 days');
