@@ -2,11 +2,13 @@ package doctor
 
 import (
 	"context"
+	"slices"
 
 	"github.com/tidegate-cdc/tidegate/internal/accounting/earlier"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/start"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
 // checkOwner reports what run would find out about another owner of the source, the slot or the polled rows, or about
@@ -20,7 +22,9 @@ func checkOwner(ctx context.Context, f *Facts) []Finding {
 	if err == nil {
 		err = earlier.In(f.source, f.nats).CheckIDs(ctx, f.sql)
 	}
-	if err == nil {
+	isLocked := func(o *source.Outbox) bool { return f.lockOn(o) != nil }
+	marksAreLocked := f.polls() && slices.ContainsFunc(f.source.Kept(), isLocked)
+	if err == nil && !marksAreLocked {
 		err = earlier.In(f.source, f.nats).CheckDecided(ctx, f.sql)
 	}
 	switch {
@@ -28,6 +32,8 @@ func checkOwner(ctx context.Context, f *Facts) []Finding {
 		return one(found(Fail, oneLine(err), step(Do, "%s", exitcode.Hint(err))))
 	case err != nil:
 		return one(couldNotCheck("whether the source has another owner", err))
+	case marksAreLocked:
+		return one(ok("no other environment was found; the marks were not checked, because an outbox is locked"))
 	}
 	return one(ok("no other environment was found"))
 }
