@@ -22,7 +22,8 @@ const ownColumns = `ARRAY(SELECT attname::text FROM pg_attribute WHERE attrelid 
         ('{id,feature_id,feature_version,event_type,routing_key,schema_version,created_at}'))`
 
 // mayRedraw returns the condition that a table is an outbox of migrate, and that its owner's UPDATE of seq neither fails nor has another effect.
-// So no key, rule, policy or trigger may concern it, and no publication may refuse it. parts is a list or a query of the table and its partitions.
+// So no key, rule, policy, trigger or unsafe expression may concern it, and no publication may refuse it.
+// parts is a list or a query of the table and its partitions.
 func mayRedraw(table, parts string) string {
 	return `EXISTS (SELECT FROM pg_class c JOIN pg_attribute s ON s.attrelid = c.oid AND s.attname = 'seq' AND s.attidentity = 'a'
       WHERE c.oid = ` + table + ` AND NOT c.relforcerowsecurity AND NOT c.relhasrules AND ` + ownColumns + `
@@ -36,8 +37,18 @@ func mayRedraw(table, parts string) string {
         OR p.relkind <> 'p' AND p.relreplident <> 'f'
           AND NOT EXISTS (SELECT FROM pg_index WHERE indrelid = p.oid AND indimmediate AND (indisreplident OR indisprimary AND p.relreplident = 'd'))
         OR EXISTS (SELECT FROM pg_publication_rel r WHERE prrelid = p.oid AND coalesce(to_jsonb(r) ->> 'prqual', to_jsonb(r) ->> 'prattrs') IS NOT NULL
-          AND (SELECT pubupdate FROM pg_publication WHERE oid = prpubid)))))`
+          AND (SELECT pubupdate FROM pg_publication WHERE oid = prpubid))
+        OR ` + hasUnsafeExpression + `)))`
 }
+
+// hasUnsafeExpression is the condition that an UPDATE of the table p evaluates an expression which may depend on the role or the search_path.
+// The trigger's function has other ones than the writer. Only immutable functions in C are safe; 12 and 13 are the languages internal and c.
+const hasUnsafeExpression = `EXISTS (SELECT FROM (
+            SELECT conbin::text FROM pg_constraint WHERE conrelid = p.oid AND contype = 'c'
+            UNION ALL SELECT concat(indexprs, indpred) FROM pg_index WHERE indrelid = p.oid
+            UNION ALL SELECT partexprs::text FROM pg_partitioned_table WHERE partrelid = p.oid) AS e (tree)
+          WHERE strpos(tree, '{SQLVALUEFUNCTION') > 0 OR EXISTS (SELECT FROM regexp_matches(tree, 'funcid ([0-9]+)', 'g') AS called
+            WHERE (SELECT provolatile <> 'i' OR prolang NOT IN (12, 13) FROM pg_proc WHERE oid = called[1]::oid)))`
 
 // redraws returns the condition that the trigger of a table works, in each of its partitions too.
 func redraws(table string) string {
@@ -57,7 +68,7 @@ const redrawSettings = "SET search_path = pg_catalog, pg_temp SET enable_seqscan
 //   - Every role may execute it, or a later owner of the table could create no partition. So it touches only tables of its own owner.
 //   - If the session has drawn no seq, as in a restore, currval fails, and the rows keep the values that they came with.
 //   - It finds the row by ctid, which takes no predicate lock, and created_at selects the partition. Only a row that its transaction
-//     has updated needs an index.
+//     has updated needs an index. That must not be the one of seq, whose last page all SERIALIZABLE writers would lock.
 func redrawBody() string {
 	return `
 DECLARE
@@ -76,11 +87,11 @@ BEGIN
       PERFORM set_config(verdict, 'false', true);
     END;
   END IF;
-  IF current_setting(verdict) = 'true' THEN
+  IF current_setting(verdict) = 'true' AND current_setting('transaction_read_only') = 'off' THEN
     EXECUTE format('UPDATE %s SET seq = DEFAULT WHERE ctid = $1 AND tableoid = $2 AND created_at = $3', outbox) USING NEW.ctid, TG_RELID, NEW.created_at;
     GET DIAGNOSTICS changed = ROW_COUNT;
     IF changed = 0 THEN
-      EXECUTE format('UPDATE %s SET seq = DEFAULT WHERE id = $1 AND seq = $2', outbox) USING NEW.id, NEW.seq;
+      EXECUTE format('UPDATE %s SET seq = DEFAULT WHERE id = $1 AND seq + 0 = $2', outbox) USING NEW.id, NEW.seq;
     END IF;
   END IF;
   RETURN NULL;

@@ -2,6 +2,7 @@ package grants_test
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -123,17 +124,25 @@ func TestBulkWriterKeepsItsOrderAndOneTransactionID(t *testing.T) {
 func TestNoMigrationOfTheOutboxMakesACommitFail(t *testing.T) {
 	const refuse = "CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE 'append only'; END $$;"
 	const publish = "CREATE PUBLICATION other FOR TABLE outbox;"
+	const nested = `CREATE FUNCTION inner_key(t text) RETURNS text LANGUAGE sql IMMUTABLE AS 'SELECT lower(t)';
+		CREATE FUNCTION outer_key(t text) RETURNS text LANGUAGE plpgsql IMMUTABLE AS 'BEGIN RETURN inner_key(t); END';`
 	for name, c := range map[string]struct{ migration, table, want string }{
-		"renamed":             {"ALTER TABLE outbox RENAME TO events", "events", "a b c d"},
-		"trigger on the mark": {refuse + "CREATE TRIGGER r BEFORE UPDATE OF published_at ON outbox FOR EACH ROW EXECUTE FUNCTION refuse()", "outbox", "a b c d"},
-		"key to the id":       {"CREATE TABLE refers (id uuid REFERENCES outbox)", "outbox", "a b c d"},
-		"updates published":   {publish, "outbox", "a b c d"},
-		"append only":         {refuse + "CREATE TRIGGER r BEFORE UPDATE ON outbox FOR EACH ROW EXECUTE FUNCTION refuse()", "outbox", "c d a b"},
-		"key to seq":          {"CREATE TABLE refers (seq bigint REFERENCES outbox (seq))", "outbox", "c d a b"},
-		"no replica identity": {publish + "ALTER TABLE outbox DROP CONSTRAINT outbox_pkey", "outbox", "c d a b"},
-		"column renamed":      {"ALTER TABLE outbox RENAME created_at TO at", "outbox", "c d a b"},
-		"owner may not":       {"DO $$ BEGIN EXECUTE (SELECT 'REVOKE UPDATE ON outbox FROM ' || relowner::regrole FROM pg_class WHERE relname = 'outbox'); END $$", "outbox", "c d a b"},
-		"another owner":       {"ALTER TABLE outbox OWNER TO current_user", "outbox", "c d a b"},
+		"plain check":           {"ALTER TABLE outbox ADD CHECK (length(event_type) < 9 AND aggregate_type IN ('order', 'cart'))", "outbox", "a b c d"},
+		"plain index":           {"CREATE INDEX ON outbox (lower(aggregate_id), (payload ->> 'id')) WHERE event_type <> ''", "outbox", "a b c d"},
+		"check with a function": {nested + "ALTER TABLE outbox ADD CHECK (outer_key(event_type) <> '')", "outbox", "c d a b"},
+		"check of the schema":   {"ALTER TABLE outbox ADD CHECK (current_schema() = 'public')", "outbox", "c d a b"},
+		"check of the role":     {"ALTER TABLE outbox ADD CHECK (current_user = session_user)", "outbox", "c d a b"},
+		"index with a function": {nested + "CREATE INDEX ON outbox (outer_key(aggregate_id))", "outbox", "c d a b"},
+		"renamed":               {"ALTER TABLE outbox RENAME TO events", "events", "a b c d"},
+		"trigger on the mark":   {refuse + "CREATE TRIGGER r BEFORE UPDATE OF published_at ON outbox FOR EACH ROW EXECUTE FUNCTION refuse()", "outbox", "a b c d"},
+		"key to the id":         {"CREATE TABLE refers (id uuid REFERENCES outbox)", "outbox", "a b c d"},
+		"updates published":     {publish, "outbox", "a b c d"},
+		"append only":           {refuse + "CREATE TRIGGER r BEFORE UPDATE ON outbox FOR EACH ROW EXECUTE FUNCTION refuse()", "outbox", "c d a b"},
+		"key to seq":            {"CREATE TABLE refers (seq bigint REFERENCES outbox (seq))", "outbox", "c d a b"},
+		"no replica identity":   {publish + "ALTER TABLE outbox DROP CONSTRAINT outbox_pkey", "outbox", "c d a b"},
+		"column renamed":        {"ALTER TABLE outbox RENAME created_at TO at", "outbox", "c d a b"},
+		"owner may not":         {"DO $$ BEGIN EXECUTE (SELECT 'REVOKE UPDATE ON outbox FROM ' || relowner::regrole FROM pg_class WHERE relname = 'outbox'); END $$", "outbox", "c d a b"},
+		"another owner":         {"ALTER TABLE outbox OWNER TO current_user", "outbox", "c d a b"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := newMigrated(t, migrations.Options{})
@@ -143,6 +152,34 @@ func TestNoMigrationOfTheOutboxMakesACommitFail(t *testing.T) {
 				t.Errorf("the order is %s, want %s", got, c.want)
 			}
 		})
+	}
+}
+
+func TestWriterThatTurnsReadOnlyCommits(t *testing.T) {
+	m := newMigrated(t, migrations.Options{})
+	m.runScript(polls + oneOutbox)
+	m.exec(testkit.Connect(t, m.url), "BEGIN;"+fmt.Sprintf(anEvent, "a")+"SET TRANSACTION READ ONLY; COMMIT")
+	if got := testkit.Value[string](t, m.url, inOrder+"outbox"); got != "a" {
+		t.Errorf("the events are %s", got)
+	}
+}
+
+// All triggers run before the first commit, as they can when the commits overlap.
+func TestSerializableWritersThatUpdateTheirRowsCommit(t *testing.T) {
+	m := newMigrated(t, migrations.Options{})
+	testkit.Exec(t, m.url, "INSERT INTO outbox (aggregate_type, aggregate_id, event_type) SELECT 'order', '1', 'old' FROM generate_series(1, 5000); ANALYZE outbox")
+	m.runScript(polls + oneOutbox)
+	var writers []*pgx.Conn
+	for _, digit := range []string{"1", "5", "9", "d"} { // far apart in the index of the ids
+		id := strings.Repeat(digit, 32)
+		writer := testkit.Connect(t, m.url)
+		m.exec(writer, `BEGIN ISOLATION LEVEL SERIALIZABLE;
+			INSERT INTO outbox (id, aggregate_type, aggregate_id, event_type) VALUES ('`+id+`', 'order', '1', 'new');
+			UPDATE outbox SET payload = '1' WHERE id = '`+id+`'; SET CONSTRAINTS ALL IMMEDIATE`)
+		writers = append(writers, writer)
+	}
+	for _, writer := range slices.Backward(writers) {
+		m.exec(writer, "COMMIT")
 	}
 }
 
