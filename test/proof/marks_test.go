@@ -105,6 +105,17 @@ func TestAGapIsOpenedAlthoughOlderMessagesHaveExpired(t *testing.T) {
 	s.awaitGap()
 }
 
+func TestRowThatIsDatedAheadOpensNoGap(t *testing.T) {
+	t.Parallel()
+	s := markedScene(t, "")
+	s.outboxes = fmt.Sprintf(outboxOf, "outbox") // the mark has no time
+	s.poll("expired")
+	s.expire()
+	s.exec("UPDATE outbox SET created_at = now() + interval '61 s'")
+	s.poll("last")
+	s.wantGap(false)
+}
+
 // The table is too large to be read whole, and none of its newest rows is marked.
 func TestAGapIsOpenedBehindABacklog(t *testing.T) {
 	t.Parallel()

@@ -156,6 +156,7 @@ func TestPollingCountsNewRowsWithAnUnknownStatus(t *testing.T) {
 			}
 			t.Parallel()
 			s := env.New(t, env.Options{Config: mapped, Setup: setup, Mode: env.Mark})
+			s.AcceptTakeover(t)
 			bridge := s.Start(t)
 			awaitCounted(t, s, bridge, "ok") // the failed rows are older than the takeover
 			testkit.Exec(t, s.URL, "INSERT INTO outbox (status) VALUES (NULL), ('QUEUED'), ('NEW')")

@@ -78,7 +78,10 @@ func completeAfter(state publish.State) (at time.Time, all bool) {
 func (s *rollbackSearch) absentFrom(ctx context.Context, stream *publish.Stream, rows []markedRow) (_ []markedRow, state publish.State, err error) {
 	keepStoredAfter := func(inNATS time.Time) {
 		isKnown := inNATS.Unix() > 0
-		rows = slices.DeleteFunc(rows, func(r markedRow) bool { return !isKnown || !r.isStoredAfter(inNATS.Add(s.natsToPostgres)) })
+		rows = slices.DeleteFunc(rows, func(r markedRow) bool {
+			hasTime := !r.Marked.IsZero() // the time of the row alone is the application's, which may have dated it ahead
+			return !isKnown || !hasTime || !r.isStoredAfter(inNATS.Add(s.natsToPostgres))
+		})
 	}
 	dropRemovable := func() error {
 		if state, err = stream.Info(ctx); err != nil {
