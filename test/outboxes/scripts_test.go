@@ -14,7 +14,7 @@ func TestInitKeepsTheSourceKind(t *testing.T) {
 	s := newSystem(t, "oagudo")
 	want := func(when, kind string, flags ...string) {
 		t.Helper()
-		out := s.command(append([]string{"init", "--url", s.url, "--role", s.role.Name, "-o", s.file, "--json"}, flags...)...)
+		out := s.command(append([]string{"init", "--url", s.url, "--role", s.role.Name, "--nats-url", s.nats.URL(), "-o", s.file, "--json"}, flags...)...)
 		s.accept()
 		s.wantText(when, out, `"source_kind": "`+kind+`"`, `"kind": "event"`)
 	}
