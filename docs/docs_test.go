@@ -271,7 +271,7 @@ func commandTexts(text string) []string {
 // TestMetricsExist compares with docs/metrics.md, which is generated from the registry.
 func TestMetricsExist(t *testing.T) {
 	metrics := read(t, "metrics.md")
-	otherNames := []string{"tidegate_parked", "tidegate_inbox", "tidegate_maintain", "tidegate_operator", "tidegate_consumer", "tidegate_admin"}
+	otherNames := []string{"tidegate_parked", "tidegate_inbox", "tidegate_maintain", "tidegate_operator", "tidegate_consumer", "tidegate_admin", "tidegate_commit_order"}
 	seen := 0
 	for _, p := range pages(t) {
 		for _, m := range code.FindAllStringSubmatch(p.text, -1) {

@@ -71,7 +71,7 @@ func (s split) follow(t *testing.T) {
 		p := sh.start(line)
 		p.Wait(t, time.Minute)
 		t.Logf("$ %s\n%s", line, p.Log())
-		if slices.Contains(outputs, p.Log()) || len(outputs) == 6 {
+		if slices.Contains(outputs, p.Log()) || len(outputs) == 7 {
 			t.Fatal("the steps do not lead to tidegate run")
 		}
 		outputs = append(outputs, p.Log())

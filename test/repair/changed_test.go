@@ -330,6 +330,8 @@ func TestOtherMessageIDsAreRefusedWithAFix(t *testing.T) {
 		refusal := c.says(2, "source: {name: app}", "recover", "--yes")
 		if c.Mode.Polls() {
 			c.allow(refusal)
+			c.says(2, "tidegate accept --yes", "run")
+			run(c.t, c.System, 0, "accept", "--yes")
 			c.start()
 			c.requireEachOnce()
 		}

@@ -267,7 +267,8 @@ func (o *otherSource) refuse(own publishedName) error {
 	hint := fmt.Sprintf("if the database or the source was renamed, set source: {name: %s}; if it is a copy of that database, give it streams of its own",
 		config.InlineYAML(o.name.source))
 	if o.releaseKey != "" {
-		hint += fmt.Sprintf(". To replace source %s, and go on with other ids: %s", o.name.source, kvrecord.DeleteCommand(o.releaseKey))
+		hint += fmt.Sprintf(". To replace source %s, and go on with other ids, run this command, and with polling then tidegate accept --yes: %s",
+			o.name.source, kvrecord.DeleteCommand(o.releaseKey))
 	}
 	return &exitcode.Error{
 		Code: exitcode.Usage,
