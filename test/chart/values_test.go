@@ -188,6 +188,7 @@ func TestParentChartCanIncludeTheChart(t *testing.T) {
 // TestUpgradeCanReuseTheValuesOfARelease does what helm upgrade --reuse-values does: the former chart's defaults replace the present ones.
 func TestUpgradeCanReuseTheValuesOfARelease(t *testing.T) {
 	const values = "maintain: {enabled: true}\nalerts: {enabled: true}\n"
+	const kept = "config: {streams: [{name: OUTBOX, replicas: 1}]}\n" // a former default, which an existing stream has
 	for _, release := range []string{"0.6.0", "0.7.0", "0.8.0", "0.9.0"} {
 		released, err := common.ReadValuesFile("testdata/values-" + release + ".yaml")
 		if err != nil {
@@ -197,7 +198,7 @@ func TestUpgradeCanReuseTheValuesOfARelease(t *testing.T) {
 			chart := load(t)
 			chart.Values = released
 			got, err := renderChart(t, chart, values)
-			if want := render(t, values); !maps.Equal(got, want) {
+			if want := render(t, values+kept); !maps.Equal(got, want) {
 				t.Errorf("from %s: got %v, %v\nwant %v", release, got, err, want)
 			}
 		}
