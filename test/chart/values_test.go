@@ -198,7 +198,7 @@ func TestUpgradeCanReuseTheValuesOfARelease(t *testing.T) {
 			chart := load(t)
 			chart.Values = released
 			got, err := renderChart(t, chart, values)
-			if want := render(t, values+kept); !maps.Equal(got, want) {
+			if want := render(t, kept+values); !maps.Equal(got, want) {
 				t.Errorf("from %s: got %v, %v\nwant %v", release, got, err, want)
 			}
 		}
