@@ -51,15 +51,25 @@ func NewBrief(connect func(context.Context) (*pgx.Conn, error), turn time.Durati
 
 // Borrow returns a connection. The caller must not change the settings of its session, and must pass it to Return.
 // It waits until the latest borrower's turn is over, or any connection is returned. An idle connection is not tested, so it may have died.
-func (s *Shared) Borrow(ctx context.Context) (*pgx.Conn, error) {
+func (s *Shared) Borrow(ctx context.Context) (*pgx.Conn, error) { return s.borrow(ctx, nil) }
+
+// BorrowWithin is Borrow for a job on which events wait. After patience, it takes a further connection although a turn is not over.
+func (s *Shared) BorrowWithin(ctx context.Context, patience time.Duration) (*pgx.Conn, error) {
+	return s.borrow(ctx, time.After(patience))
+}
+
+// borrow stops waiting for a turn when enough delivers. enough may be nil.
+func (s *Shared) borrow(ctx context.Context, enough <-chan time.Time) (*pgx.Conn, error) {
 	s.mu.Lock()
-	for time.Now().Before(s.turnEnds) {
+	for waits := true; waits && time.Now().Before(s.turnEnds); {
 		returned := s.returned
 		over := time.After(time.Until(s.turnEnds))
 		s.mu.Unlock()
 		select {
 		case <-returned:
 		case <-over:
+		case <-enough:
+			waits = false
 		case <-ctx.Done():
 			return nil, context.Cause(ctx)
 		}

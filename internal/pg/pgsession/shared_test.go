@@ -57,6 +57,30 @@ func TestSharedKeepsOneUsableConnection(t *testing.T) {
 	}
 }
 
+func TestUrgentJobDoesNotWaitForTheEndOfATurn(t *testing.T) {
+	t.Parallel()
+	ctx := t.Context()
+	url := testkit.SharedPostgres(t).PlainDatabase(t)
+	shared := pgsession.NewShared(func(ctx context.Context) (*pgx.Conn, error) { return pgx.Connect(ctx, url) }, time.Hour)
+	defer shared.Reset(ctx)
+	slow, err := shared.Borrow(ctx)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	bounded, cancel := context.WithTimeout(ctx, testkit.Patience(time.Minute))
+	defer cancel()
+	further, err := shared.BorrowWithin(bounded, time.Millisecond)
+	if err != nil {
+		t.Fatal(err)
+	}
+	shared.Return(ctx, further)
+	shared.Return(ctx, slow)
+	if !slow.IsClosed() || further.IsClosed() {
+		t.Error("after the slow job, not exactly one connection is kept")
+	}
+}
+
 func TestBriefConnectionsFollowEachOther(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()

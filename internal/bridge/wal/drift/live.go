@@ -96,18 +96,29 @@ func (m *Monitor) IsAttached(ctx context.Context, table, part uint32) (attached 
 	return attached, err
 }
 
-// ask runs a query on the connection of the checks, between two of them.
+// askPatience is how long a row waits for the shared connection. A comparison of a backlog keeps that much longer.
+const askPatience = 50 * time.Millisecond
+
+// ask runs a query on which rows wait. It uses the shared connection, or else that of the checks, between two of them.
 func (m *Monitor) ask(ctx context.Context, query func(context.Context, *pgx.Conn) error) error {
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	if shared := m.source.Shared; shared != nil {
+		sql, err := shared.BorrowWithin(ctx, askPatience)
+		if err != nil {
+			return err
+		}
+		defer shared.Return(ctx, sql)
+		return query(ctx, sql)
+	}
+
 	if err := m.acquire(ctx); err != nil {
 		return err
 	}
 	defer m.release()
-	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
-	defer cancel()
-	sql, done, err := m.sql.Borrow(ctx)
+	sql, err := m.sql.Conn(ctx)
 	if err != nil {
 		return err
 	}
-	defer done()
 	return query(ctx, sql)
 }
