@@ -47,24 +47,24 @@ type Access struct {
 	AddIndex []string
 }
 
-// Access reads the catalog. order is the Columns of the table's Order, or a column that is yet to be added. It must not be empty. CreateIndex and
+// ReadAccess reads the catalog. order is the Columns of the table's Order, or a column that is yet to be added. It must not be empty. CreateIndex and
 // AddIndex are filled even if the index exists, so check Indexed first.
-func (t *Table) Access(ctx context.Context, q Querier, order ...string) (Access, error) {
+func ReadAccess(ctx context.Context, q Querier, t *Table, order ...string) (Access, error) {
 	// Nearly always every condition fits, and one query is enough.
-	a, conditions, err := t.readAccess(ctx, q, t.partitionField(), order, nil)
+	a, conditions, err := readAccess(ctx, q, t, t.Aggregate().partitionField(), order, nil)
 	if err != nil {
 		return a, err
 	}
-	unfit, err := t.unfitConditions(ctx, q, conditions)
+	unfit, err := unfitConditions(ctx, q, t, conditions)
 	if err == nil && len(unfit) > 0 {
-		a, _, err = t.readAccess(ctx, q, t.partitionField(), order, unfit)
+		a, _, err = readAccess(ctx, q, t, t.Aggregate().partitionField(), order, unfit)
 	}
 	if err != nil || a.Indexed {
 		return a, err
 	}
 
 	if a.Unhashable != "" {
-		unhashed, _, err := t.readAccess(ctx, q, event.Field{}, order, unfit)
+		unhashed, _, err := readAccess(ctx, q, t, event.Field{}, order, unfit)
 		if err != nil {
 			return a, err
 		}
@@ -81,16 +81,17 @@ func (t *Table) Access(ctx context.Context, q Querier, order ...string) (Access,
 	return a, err
 }
 
-// readAccess is Access without FindsPending, for an index that begins with the hash of id, which may be empty.
+// readAccess is ReadAccess without FindsPending, for an index that begins with the hash of id, which may be empty.
 // No index counts whose condition is among unfit. It also returns the results of conditionsOf.
-func (t *Table) readAccess(ctx context.Context, q Querier, id event.Field, order, unfit []string) (a Access, conditions []string, err error) {
+func readAccess(ctx context.Context, q Querier, t *Table, id event.Field, order, unfit []string) (a Access, conditions []string, err error) {
 	writes := "has_table_privilege(c.oid, 'DELETE')"
 	if t.Marks {
 		writes = "has_table_privilege(c.oid, 'UPDATE') OR ARRAY[" + List(t.marked(), Literal) + `] <@ ARRAY(SELECT a.attname::text
    FROM pg_attribute a WHERE a.attrelid = c.oid AND NOT a.attisdropped AND has_column_privilege(c.oid, a.attnum, 'UPDATE'))`
 	}
+	index := pendingIndexOf(t.Spec)
 	indexed := func(oid string) string {
-		return t.hasIndex(oid, "nullif($3::text, '')", Literal(ifNull(id)), "$4::text", "ARRAY["+List(unfit, Literal)+"]::text[]")
+		return index.existsOn(oid, "nullif($3::text, '')", Literal(ifNull(id)), "$4::text", "ARRAY["+List(unfit, Literal)+"]::text[]")
 	}
 	var (
 		partitioned, nameTaken bool
@@ -103,24 +104,24 @@ func (t *Table) readAccess(ctx context.Context, q Querier, id event.Field, order
    FROM (SELECT oid FROM pg_class WHERE c.relkind = 'r' AND relkind = 'r' AND oid <> c.oid AND oid IN (`+pgcatalog.Parts("c.oid")+`) OFFSET 0) child
    WHERE NOT `+indexed("child.oid")+`), c.relkind = 'p', EXISTS (SELECT FROM pg_class x WHERE x.relnamespace = n.oid AND x.relname = $5),
  ARRAY(SELECT (pg_identify_object('pg_class'::regclass, l.relid, 0)).identity FROM pg_partition_tree(c.oid) l
-   WHERE l.level > 0 AND pg_relation_size(l.relid) > `+smallBytes+` AND NOT `+indexed("l.relid")+`), ARRAY(`+t.conditionsOf("c.oid")+`),
+   WHERE l.level > 0 AND pg_relation_size(l.relid) > `+smallBytes+` AND NOT `+indexed("l.relid")+`), ARRAY(`+index.conditionsOf("c.oid")+`),
  coalesce((SELECT attname::text FROM pg_attribute JOIN pg_type y ON y.oid = atttypid WHERE attrelid = c.oid AND attname = $3::text AND `+hasUnstableText+`), '')
- FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE n.nspname = $1 AND c.relname = $2`, schema, name, id.Column, order[0], t.indexName()).
+ FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE n.nspname = $1 AND c.relname = $2`, schema, name, id.Column, order[0], index.name()).
 		Scan(&a.Role, &a.Reads, &a.Writes, &a.RowSecurity, &a.Indexed, &children, &partitioned, &nameTaken, &large, &conditions, &a.Unhashable)
 	if err != nil {
 		return a, nil, fmt.Errorf("read privileges on %s: %w", t.Name, err)
 	}
-	keys := t.indexKeys(id, List(order, t.sortKey), t.markKind())
+	keys := index.keys(id, List(order, t.types().sortKey), t.markKind())
 	for _, leaf := range slices.Concat(children, large) { // a partitioned table refuses CONCURRENTLY, but adopts the indexes that its partitions have
 		a.CreateIndex = append(a.CreateIndex, "CREATE INDEX CONCURRENTLY ON "+leaf+keys)
 	}
 	a.AddIndex = slices.Clone(a.CreateIndex)
 	if !a.Indexed || len(children) == 0 {
-		a.CreateIndex = append(a.CreateIndex, t.createIndex(keys, !partitioned, !nameTaken))
+		a.CreateIndex = append(a.CreateIndex, index.create(keys, !partitioned, !nameTaken))
 		if !nameTaken && (id.Column != "" || t.MarkColumn() != "") {
-			a.CommentIndex = "COMMENT ON INDEX " + ident(schema) + "." + ident(t.indexName()) + " IS " + Literal(indexComment)
+			a.CommentIndex = "COMMENT ON INDEX " + ident(schema) + "." + ident(index.name()) + " IS " + Literal(indexComment)
 		}
-		add := t.createIndex(keys, !partitioned, false)
+		add := index.create(keys, !partitioned, false)
 		if partitioned {
 			add = withLockTimeout(add)
 		}

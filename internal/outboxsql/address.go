@@ -29,9 +29,9 @@ func AddressOf(tableOID, ctid decoder.Value) Address {
 	return Address{number(string(tableOID.Data)), number(block)<<16 | number(item)}
 }
 
-// At calls each with the rows at some addresses, in their order. tx must have the snapshot in which the addresses were read. A row is valid only
+// RowsAt calls each with the rows at some addresses, in their order. tx must have the snapshot in which the addresses were read. A row is valid only
 // during the call. An address without a row is an error, after the calls for all others.
-func (t *Table) At(ctx context.Context, tx pgx.Tx, addresses []Address, each func(Row) error) error {
+func RowsAt(ctx context.Context, tx pgx.Tx, t *Table, addresses []Address, each func(Row) error) error {
 	tables, rows := make([]int64, len(addresses)), make([]string, len(addresses))
 	for i, a := range addresses {
 		tables[i], rows[i] = int64(a.Table), fmt.Sprintf("(%d,%d)", a.Row>>16, a.Row&0xffff)

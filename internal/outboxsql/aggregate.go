@@ -13,13 +13,22 @@ import (
 // the hashes of this file, so none of them may change.
 const Partitions = 64
 
-// aggregateFields returns where the type and the id of a row's aggregate come from.
-func (t *Table) aggregateFields() (typ, id event.Field) {
-	if t.Kind == event.KindFeature {
-		return event.Field{Value: t.Collection}, t.Binding.Field("feature_id")
-	}
-	return t.Binding.Field("aggregate_type"), t.Binding.Field("aggregate_id")
+// Aggregate builds the SQL for the aggregate of a row.
+type Aggregate struct {
+	typ, id event.Field
+	types   columnTypes
 }
+
+// Aggregate returns where the type and the id of a row's aggregate come from.
+func (t *Table) Aggregate() Aggregate {
+	if t.Kind == event.KindFeature {
+		return Aggregate{event.Field{Value: t.Collection}, t.Binding.Field("feature_id"), t.types()}
+	}
+	return Aggregate{t.Binding.Field("aggregate_type"), t.Binding.Field("aggregate_id"), t.types()}
+}
+
+// inSQL reports whether SQL knows both the type and the id.
+func (a Aggregate) inSQL() bool { return whole(a.typ) && whole(a.id) }
 
 // whole reports whether a field is a whole column or a constant, so that SQL knows its value.
 func whole(f event.Field) bool { return f.Path == "" && f.Before == "" && f.After == "" }
@@ -33,35 +42,35 @@ func ifNull(f event.Field) string {
 }
 
 // partitionField returns the aggregate's id if it is a whole column, else a field without a column.
-func (t *Table) partitionField() event.Field {
-	if typ, id := t.aggregateFields(); whole(typ) && whole(id) { // otherwise the rows are read in one scan
-		return id
+func (a Aggregate) partitionField() event.Field {
+	if a.inSQL() { // otherwise the rows are read in one scan
+		return a.id
 	}
 	return event.Field{}
 }
 
 // Partitioned reports whether rows are spread over the Partitions. Otherwise all are in partition 0.
-func (t *Table) Partitioned() bool { return t.partitionField().Column != "" }
+func (a Aggregate) Partitioned() bool { return a.partitionField().Column != "" }
 
 // Partition returns the expression for a row's partition. All rows of an aggregate have the same.
-func (t *Table) Partition() string {
-	if !t.Partitioned() {
+func (a Aggregate) Partition() string {
+	if !a.Partitioned() {
 		return "0"
 	}
-	id := t.partitionField()
+	id := a.partitionField()
 	return partition(hash(Column(id.Column), Literal(ifNull(id))))
 }
 
 // IDHash returns the expression for a hash of a row's id.
 func (t *Table) IDHash() string { return hash(t.ID(), "''") }
 
-// AggregateHash returns the expression for a hash of a row's aggregate. A row whose aggregate is unknown gets a hash of the expression
+// Hash returns the expression for a hash of a row's aggregate. A row whose aggregate is unknown gets a hash of the expression
 // own, so that no other waits behind it. ok is false if only event.Binding.Fill can tell the aggregate.
-func (t *Table) AggregateHash(own string) (sql string, ok bool) {
-	typ, id := t.aggregateFields()
-	if !whole(typ) || !whole(id) {
+func (a Aggregate) Hash(own string) (sql string, ok bool) {
+	if !a.inSQL() {
 		return "", false
 	}
+	typ, id := a.typ, a.id
 	sql = hash(Column(id.Column), Literal(ifNull(id)))
 	if typ.Column != "" {
 		sql = "hashtextextended(coalesce(" + Column(typ.Column) + "::text, " + Literal(ifNull(typ)) + "), " + sql + ")"
@@ -86,11 +95,10 @@ func hash(column, null string) string {
 // event.Binding.Fill finds both in such a row, although it returns an error. Unless parts is set, an aggregate that is only a part of a
 // column is left out, because that column may be the payload.
 func (t *Table) Identity(parts bool) string {
-	typ, id := t.aggregateFields()
-	if !parts && (!whole(typ) || !whole(id)) {
-		typ, id = event.Field{}, event.Field{}
+	if a := t.Aggregate(); parts || a.inSQL() {
+		return t.keyAnd(a.typ.Column, a.id.Column)
 	}
-	return t.keyAnd(typ.Column, id.Column)
+	return t.keyAnd()
 }
 
 // keyAnd returns a list for SELECT like All, with NULL for all columns but these and those of the key.
@@ -104,35 +112,33 @@ func (t *Table) keyAnd(columns ...string) string {
 	})
 }
 
-// OfAggregate returns a condition that all rows of an aggregate meet. Unless exact is true, others do too.
-func (t *Table) OfAggregate(typ, id string) (condition string, exact bool) {
-	typeField, idField := t.aggregateFields()
+// Is returns a condition that all rows of an aggregate meet. Unless exact is true, others do too.
+func (a Aggregate) Is(typ, id string) (condition string, exact bool) {
 	cast := ""
 	if strings.Contains(typ+id, "/") { // the name may be divided at the wrong slash, and its parts then need not fit their columns
 		cast = "::text"
 	}
-	if ofType := t.hasValue(typeField, typ, cast); ofType != "false" { // the id of another table's aggregate may not fit this column
-		return And(ofType, t.hasValue(idField, id, cast)), whole(typeField) && whole(idField)
+	if ofType := a.hasValue(a.typ, typ, cast); ofType != "false" { // the id of another table's aggregate may not fit this column
+		return And(ofType, a.hasValue(a.id, id, cast)), a.inSQL()
 	}
 	return "false", true
 }
 
-// OfAggregateNamed is OfAggregate for a name of the form type/id.
-func (t *Table) OfAggregateNamed(name string) (condition string, exact bool) {
+// IsNamed does what Is does, for a name of the form type/id.
+func (a Aggregate) IsNamed(name string) (condition string, exact bool) {
 	var conditions []string
 	exact = true
 	for typ, id := range Readings(name) {
-		one, isExact := t.OfAggregate(typ, id)
+		one, isExact := a.Is(typ, id)
 		conditions = append(conditions, one)
 		exact = exact && isExact
 	}
 	return Or(conditions...), exact
 }
 
-// OfAggregateID returns a condition that the rows of all aggregates with an id meet, whatever their type. Others may meet it too.
-func (t *Table) OfAggregateID(id string) string {
-	_, idField := t.aggregateFields()
-	return t.hasValue(idField, id, "")
+// HasID returns a condition that the rows of all aggregates with an id meet, whatever their type. Others may meet it too.
+func (a Aggregate) HasID(id string) string {
+	return a.hasValue(a.id, id, "")
 }
 
 // Readings yields each type and id that a name of the form type/id can mean, the shortest type first. Both may contain a slash.
@@ -147,7 +153,7 @@ func Readings(name string) iter.Seq2[string, string] {
 }
 
 // hasValue returns the condition that a field has a value, or "true" if SQL cannot tell. cast follows the column.
-func (t *Table) hasValue(f event.Field, value, cast string) string {
+func (a Aggregate) hasValue(f event.Field, value, cast string) string {
 	switch {
 	case !whole(f):
 		return "true"
@@ -158,5 +164,5 @@ func (t *Table) hasValue(f event.Field, value, cast string) string {
 	case cast != "":
 		return Column(f.Column) + cast + " = " + Literal(value)
 	}
-	return t.equals(f.Column, Literal(value))
+	return a.types.equals(f.Column, Literal(value))
 }

@@ -66,11 +66,11 @@ SELECT oid, name, mark, coalesce(strpos(obj_description(oid, 'pg_class'), mark) 
   FROM leaf ORDER BY name`
 
 // Attachments returns the partitions of the table that were attached.
-func (t *Table) Attachments(ctx context.Context, q Querier) ([]Attachment, error) {
-	rows, _ := q.Query(ctx, attachments, t.Name, NextXID) // CollectRows returns the error
+func Attachments(ctx context.Context, q Querier, table string) ([]Attachment, error) {
+	rows, _ := q.Query(ctx, attachments, table, NextXID) // CollectRows returns the error
 	all, err := pgx.CollectRows(rows, pgx.RowToStructByPos[Attachment])
 	if err != nil {
-		return nil, fmt.Errorf("read attached partitions of %s: %w", t.Name, err)
+		return nil, fmt.Errorf("read attached partitions of %s: %w", table, err)
 	}
 	return all, nil
 }
@@ -84,13 +84,13 @@ func InPartition(ctx context.Context, q Querier, oid uint32) (string, error) {
 }
 
 // Examine finds out whether a partition has rows that the slot may not have sent. stale says that the walsender may have ignored the ATTACH.
-func (t *Table) Examine(ctx context.Context, q Querier, a Attachment, stale bool) (unsent bool, err error) {
+func Examine(ctx context.Context, q Querier, table string, a Attachment, stale bool) (unsent bool, err error) {
 	where, err := InPartition(ctx, q, a.OID)
 	if !stale && !a.Updated && !a.Rewritten { // either would hide how old a row is
 		where = And(where, "("+a.Older+")")
 	}
 	if err == nil {
-		err = q.QueryRow(ctx, "SELECT EXISTS (SELECT"+t.From()+" WHERE "+where+")", pgx.QueryExecModeExec).Scan(&unsent)
+		err = q.QueryRow(ctx, "SELECT EXISTS (SELECT"+fromTable(table)+" WHERE "+where+")", pgx.QueryExecModeExec).Scan(&unsent)
 	}
 	if err != nil {
 		return false, fmt.Errorf("check for rows that were attached with %s: %w", a.Name, err)

@@ -83,7 +83,7 @@ func (s Selection) Within(earlier Selection) bool {
 }
 
 // NewBoundary returns the boundary of a table whose rows are all accounted for.
-func (t *Table) NewBoundary(ctx context.Context, q Querier) (Boundary, error) {
+func NewBoundary(ctx context.Context, q Querier, t *Table) (Boundary, error) {
 	b := Boundary{Of: Identity{ID: t.IDName()}, Selection: t.Selection()}
 	const query = "SELECT d.oid, (" + oidOfName + ") FROM pg_database d WHERE datname = current_database()"
 	if err := q.QueryRow(ctx, query, t.Name).Scan(&b.Of.Database, &b.Of.Table); err != nil {
@@ -102,32 +102,32 @@ func (t *Table) BoundaryAsOpened() (Boundary, error) {
 const oidOfName = "SELECT (" + oidOfNamed + ") FROM (SELECT $1::text AS name) AS named"
 
 // Applies reports whether a stored boundary describes the table and the settings of now, a result of NewBoundary.
-func (t *Table) Applies(stored, now Boundary) bool {
-	hasBounds := t.HasBound(stored.Withheld) && t.HasBound(stored.AddedOutbox) && t.HasBound(stored.Unproven)
+func (stored Boundary) Applies(t *Table, now Boundary) bool {
+	hasBounds := stored.Withheld.HasBoundIn(t) && stored.AddedOutbox.HasBoundIn(t) && stored.Unproven.HasBoundIn(t)
 	return stored.Of == now.Of && now.Selection.Within(stored.Selection) && hasBounds
 }
 
-// HasBound reports whether the table still has the column that bounds a set, if one does.
-func (t *Table) HasBound(s RowSet) bool { return s.Column == "" || t.Has(s.Column) }
+// HasBoundIn reports whether the table still has the column that bounds a set, if one does.
+func (s RowSet) HasBoundIn(t *Table) bool { return s.Column == "" || t.Has(s.Column) }
 
 // Applicable returns a stored boundary if it describes this table with these settings. Otherwise nothing is known about any row.
-func (t *Table) Applicable(ctx context.Context, q Querier, stored Boundary) (Boundary, error) {
-	b, err := t.NewBoundary(ctx, q)
+func (stored Boundary) Applicable(ctx context.Context, q Querier, t *Table) (Boundary, error) {
+	b, err := NewBoundary(ctx, q, t)
 	if err != nil {
 		return unknownLike(b, stored), err
 	}
-	return t.applicableAs(ctx, q, stored, b)
+	return stored.applicableAs(ctx, q, t, b)
 }
 
 // ApplicableTo is Applicable for a caller that has surveyed the table.
-func (t *Table) ApplicableTo(ctx context.Context, q Querier, stored Boundary, s Surveyed) (Boundary, error) {
-	return t.applicableAs(ctx, q, stored, Boundary{Of: Identity{s.Database, s.Table, t.IDName()}, Selection: t.Selection()})
+func (stored Boundary) ApplicableTo(ctx context.Context, q Querier, t *Table, s Surveyed) (Boundary, error) {
+	return stored.applicableAs(ctx, q, t, Boundary{Of: Identity{s.Database, s.Table, t.IDName()}, Selection: t.Selection()})
 }
 
 // applicableAs is Applicable with the result of NewBoundary.
-func (t *Table) applicableAs(ctx context.Context, q Querier, stored, b Boundary) (Boundary, error) {
-	if t.Applies(stored, b) {
-		return t.withRewrite(ctx, q, stored)
+func (stored Boundary) applicableAs(ctx context.Context, q Querier, t *Table, b Boundary) (Boundary, error) {
+	if stored.Applies(t, b) {
+		return withRewrite(ctx, q, t.Name, stored)
 	}
 	return unknownLike(b, stored), nil
 }
@@ -146,8 +146,8 @@ func (t *Table) Withholds() bool { return t.Unpublished() != "true" }
 func (t *Table) NotPending() string { return "(" + t.Unpublished() + ") IS NOT TRUE" }
 
 // Requeued returns the condition for withheld rows that are pending now, and the same in parts that can each use an index.
-func (t *Table) Requeued(b Boundary) (whole string, indexed []string) {
-	changed := t.changedSince(b.Withheld, max(b.Withheld.XID, b.RewrittenBefore))
+func (b Boundary) Requeued(t *Table) (whole string, indexed []string) {
+	changed := b.Withheld.changedSince(t, max(b.Withheld.XID, b.RewrittenBefore))
 	if ids := b.Withheld.IDs; len(ids) > 0 {
 		indexed = append(indexed, t.pendingIf(t.IDIn(ids)))
 	}
@@ -155,14 +155,14 @@ func (t *Table) Requeued(b Boundary) (whole string, indexed []string) {
 }
 
 // changedSince returns the condition for the rows up to a set's bound that a transaction, or a later one, has written.
-func (t *Table) changedSince(s RowSet, xid uint64) string {
-	if t.bounded(s) == "false" {
+func (s RowSet) changedSince(t *Table, xid uint64) string {
+	if s.bounded(t) == "false" {
 		return "false"
 	}
-	return fmt.Sprint(t.bounded(s), " AND ", RowXID, " >= ", xid)
+	return fmt.Sprint(s.bounded(t), " AND ", RowXID, " >= ", xid)
 }
 
-// Unproven returns the condition for pending rows that no record covers, or whose requeue a rewrite may hide. Polling has none.
+// UnprovenRows returns the condition for pending rows that no record covers, or whose requeue a rewrite may hide. Polling has none.
 //
 // No record covers the rows from before one of these events:
 //
@@ -172,17 +172,17 @@ func (t *Table) changedSince(s RowSet, xid uint64) string {
 //   - a change that makes only or pending select more rows.
 //
 // A rewrite, as by ALTER TABLE … TYPE or pg_repack, concerns only the rows from before the first start.
-func (t *Table) Unproven(b Boundary) string {
+func (b Boundary) UnprovenRows(t *Table) string {
 	rewritten := "false"
 	if b.RewrittenBefore > 0 {
-		rewritten = fmt.Sprint(t.changedSince(b.Withheld, b.Withheld.XID), " AND ", RowXID, " < ", b.RewrittenBefore)
+		rewritten = fmt.Sprint(b.Withheld.changedSince(t, b.Withheld.XID), " AND ", RowXID, " < ", b.RewrittenBefore)
 	}
-	return t.pendingIf(Or(t.In(b.Unproven), rewritten))
+	return t.pendingIf(Or(b.Unproven.Condition(t), rewritten))
 }
 
-// BeforeStart returns the condition for the rows that the first start has skipped. Unlike In, it rather misses a row of the set than
+// SkippedRows returns the condition for the rows that the first start has skipped. Unlike RowSet.Condition, it rather misses a row of the set than
 // includes a later one.
-func (t *Table) BeforeStart(b Boundary) string {
+func (b Boundary) SkippedRows(t *Table) string {
 	rows := b.BeforeStart
 	started := rows.Until
 
@@ -192,18 +192,18 @@ func (t *Table) BeforeStart(b Boundary) string {
 		rows.Column = ""
 	}
 	if t.CreatedName() == "" {
-		return t.In(rows)
+		return rows.Condition(t)
 	}
 
 	// Ids and transaction ids can be used again, as after a restore.
-	if t.CreatedWithoutZone() {
+	if t.Times().CreatedWithoutZone() {
 		started = started.Add(24 * time.Hour)
 	}
-	return And(t.In(rows), "("+t.Created(">", started)+") IS NOT TRUE")
+	return And(rows.Condition(t), "("+t.Times().Created(">", started)+") IS NOT TRUE")
 }
 
-// PendingIn returns the condition for the pending rows of a set.
-func (t *Table) PendingIn(s RowSet) string { return t.pendingIf(t.In(s)) }
+// Pending returns the condition for the pending rows of a set.
+func (s RowSet) Pending(t *Table) string { return t.pendingIf(s.Condition(t)) }
 
 func (t *Table) pendingIf(condition string) string {
 	if condition == "false" {
@@ -216,6 +216,6 @@ func (t *Table) pendingIf(condition string) string {
 func (t *Table) Unfinished() string { return And(t.Ours(), "("+t.KnownDone()+") IS NOT TRUE") }
 
 // Undecided returns the condition for rows from before the boundary whose status is neither pending nor known to mean done.
-func (t *Table) Undecided(b Boundary) string {
-	return And(t.Neither(), Or(t.In(b.Withheld), t.In(b.AddedOutbox), t.In(b.Unproven)))
+func (b Boundary) Undecided(t *Table) string {
+	return And(t.Neither(), Or(b.Withheld.Condition(t), b.AddedOutbox.Condition(t), b.Unproven.Condition(t)))
 }

@@ -10,8 +10,8 @@ import (
 )
 
 // idType returns the SQL type in which ids are compared. That is text if the role cannot use the id's own type, or its operators.
-func (t *Table) idType(ctx context.Context, q Querier) (typ string, err error) {
-	if err = t.readHiddenTypes(ctx, q); err != nil || t.isHidden(t.IDName()) {
+func idType(ctx context.Context, q Querier, t *Table) (typ string, err error) {
+	if err = t.readHiddenTypes(ctx, q); err != nil || t.types().isHidden(t.IDName()) {
 		return "text", err
 	}
 	// With NULL in place of -1, char(n) would become char(1).
@@ -37,8 +37,8 @@ func NewIDReader(ctx context.Context, tx pgx.Tx, s Spec) (*IDReader, error) {
 	if err != nil {
 		return nil, err
 	}
-	typ, err := t.idType(ctx, tx)
-	sql := "SELECT wanted.n, " + t.notBefore() + ", " + t.All() + " FROM unnest($1::text[]) WITH ORDINALITY AS wanted (id, n) JOIN " +
+	typ, err := idType(ctx, tx, t)
+	sql := "SELECT wanted.n, " + t.Times().notBefore() + ", " + t.All() + " FROM unnest($1::text[]) WITH ORDINALITY AS wanted (id, n) JOIN " +
 		t.Quoted() + " AS t ON " + t.ID() + "::" + typ + " = wanted.id::" + typ + " ORDER BY wanted.n"
 	return &IDReader{tx, t, sql}, err
 }

@@ -40,17 +40,17 @@ func TestIDAggregateAndOrderOfAnyTypeAreCompared(t *testing.T) {
 				t.Fatal(err)
 			}
 			order, _ := table.Order()
-			takeover, err := table.ReadTakeover(t.Context(), tx, outboxsql.Beginning{At: time.Now(), IDs: v[2:]})
+			takeover, err := outboxsql.ReadTakeover(t.Context(), tx, table, outboxsql.Beginning{At: time.Now(), IDs: v[2:]})
 			if err != nil {
 				t.Fatal(err)
 			}
 			for condition, want := range map[string][]string{
-				table.IDIn(v[:1]):           v[:1],
-				table.IDIn(v[1:]):           v[1:],
-				table.OfAggregateID(v[1]):   v[1:2],
-				order.Compare(">", v[:1]):   v[1:],
-				order.Compare("<=", v[1:2]): v[:2],
-				table.Before(takeover):      v[:2],
+				table.IDIn(v[:1]):             v[:1],
+				table.IDIn(v[1:]):             v[1:],
+				table.Aggregate().HasID(v[1]): v[1:2],
+				order.Compare(">", v[:1]):     v[1:],
+				order.Compare("<=", v[1:2]):   v[:2],
+				takeover.Condition(table):     v[:2],
 			} {
 				var got string
 				err := tx.QueryRow(t.Context(), `SELECT string_agg(concat(t."Id"), ' ' ORDER BY t."Id")`+table.From()+" WHERE "+condition).Scan(&got)
@@ -90,7 +90,7 @@ func TestMarkAndFilterMayBeDomainsOverAnEnum(t *testing.T) {
 	}
 	table, err := outboxsql.Open(t.Context(), tx, s)
 	if err == nil {
-		err = table.CheckConstraints(t.Context(), tx)
+		err = outboxsql.CheckConstraints(t.Context(), tx, table)
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -28,16 +28,13 @@ func AddColumn(table, name string) string {
 
 // AddCreated returns one statement that adds a column for created_at. The default follows the column, so the existing rows stay NULL and
 // keep their message ids. name must not need quotes.
-func (t *Table) AddCreated(name string) string {
-	alter := "ALTER TABLE " + t.Quoted()
+func AddCreated(table, name string) string {
+	alter := "ALTER TABLE " + Quote(table)
 	return withLockTimeout(
 		alter+" ADD COLUMN IF NOT EXISTS "+name+" timestamptz", // the fix for ids that can repeat adds it too
 		alter+" ALTER "+name+" SET DEFAULT now()",
 	)
 }
-
-// FreeSeq returns the name for an identity column that is to be added.
-func (t *Table) FreeSeq() string { return t.FreeName(Seq) }
 
 // FreeName returns the name for a column that is to be added: the usual one, with a number if that is taken.
 func (t *Table) FreeName(usual string) string {
@@ -71,7 +68,7 @@ func (t *Table) AllowNull(column string) string {
 
 // IndexOn returns the statements that create an index on a column, which may be yet to be added, without blocking writers for long. A
 // partitioned table refuses CONCURRENTLY, but adopts the indexes that its partitions have.
-func (t *Table) IndexOn(ctx context.Context, q Querier, column string) (statements []string, err error) {
+func IndexOn(ctx context.Context, q Querier, table, column string) (statements []string, err error) {
 	query := `SELECT c.relkind = 'p', ARRAY(SELECT (pg_identify_object('pg_class'::regclass, leaf.relid, 0)).identity
 		FROM pg_partition_tree(c.oid) leaf WHERE leaf.level > 0 AND pg_relation_size(leaf.relid) > 0 AND NOT EXISTS (SELECT FROM ` + validIndexesOf("leaf.relid") + ` i
 			WHERE i.indpred IS NULL AND i.indnatts = 1 AND NOT i.indisunique
@@ -79,15 +76,15 @@ func (t *Table) IndexOn(ctx context.Context, q Querier, column string) (statemen
 		FROM pg_class c WHERE c.oid = (` + oidOfName + ")"
 	var partitioned bool
 	var lacking []string
-	if err := q.QueryRow(ctx, query, t.Name, column).Scan(&partitioned, &lacking); err != nil {
-		return nil, fmt.Errorf("read partitions of %s: %w", t.Name, err)
+	if err := q.QueryRow(ctx, query, table, column).Scan(&partitioned, &lacking); err != nil {
+		return nil, fmt.Errorf("read partitions of %s: %w", table, err)
 	}
 	key := " (" + ident(column) + ")"
 	if !partitioned {
-		return []string{"CREATE INDEX CONCURRENTLY ON " + t.Quoted() + key}, nil
+		return []string{"CREATE INDEX CONCURRENTLY ON " + Quote(table) + key}, nil
 	}
 	for _, leaf := range lacking {
 		statements = append(statements, "CREATE INDEX CONCURRENTLY ON "+leaf+key)
 	}
-	return append(statements, withLockTimeout("CREATE INDEX ON "+t.Quoted()+key)), nil
+	return append(statements, withLockTimeout("CREATE INDEX ON "+Quote(table)+key)), nil
 }

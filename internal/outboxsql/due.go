@@ -10,7 +10,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/event"
 )
 
-func (t *Table) checkDue() error {
+func checkDue(t *Table) error {
 	if err := t.require("due", t.Due); err != nil || t.Due == "" {
 		return err
 	}
@@ -24,56 +24,56 @@ func (t *Table) checkDue() error {
 // created_at is, and a date begins at midnight there.
 //
 // now() would not do: a transaction may have begun before the last batch of its partitions, and must see all rows of that one as due.
-func (t *Table) reached() string {
-	if t.TypeOf(t.Due) == pgtype.TimestamptzOID {
-		return Column(t.Due) + " <= statement_timestamp()"
+func (t Times) reached() string {
+	if t.dueType == pgtype.TimestamptzOID {
+		return Column(t.due) + " <= statement_timestamp()"
 	}
-	return Column(t.Due) + " <= (statement_timestamp()" + t.inZone() + ")"
+	return Column(t.due) + " <= (statement_timestamp()" + AtZone(t.zone) + ")"
 }
 
 // IsDue returns the condition for rows that need not wait for their time. It is never NULL.
-func (t *Table) IsDue() string {
-	if t.Due == "" {
+func (t Times) IsDue() string {
+	if t.due == "" {
 		return "true"
 	}
-	return "(" + Column(t.Due) + " IS NULL OR " + t.reached() + ")"
+	return "(" + Column(t.due) + " IS NULL OR " + t.reached() + ")"
 }
 
 // dueRanges returns IsDue as ranges of an index, in the table's order. With OR, a scan would not end at the first row that has to wait.
-func (t *Table) dueRanges() []string {
+func (p *Polling) dueRanges() []string {
 	switch {
-	case t.Due == "":
+	case p.t.Due == "":
 		return []string{"true"}
-	case t.order.Nullable:
-		return []string{Column(t.Due) + " IS NULL", t.reached()}
+	case p.t.order.Nullable:
+		return []string{Column(p.t.Due) + " IS NULL", p.t.Times().reached()}
 	}
-	return []string{t.reached()}
+	return []string{p.t.Times().reached()}
 }
 
 // DueAt returns when a row is due, as a timestamptz. It is NULL if the row has no such time.
-func (t *Table) DueAt() string {
-	if t.Due == "" || t.TypeOf(t.Due) == pgtype.TimestamptzOID {
-		return Column(t.Due) + "::timestamptz"
+func (t Times) DueAt() string {
+	if t.due == "" || t.dueType == pgtype.TimestamptzOID {
+		return Column(t.due) + "::timestamptz"
 	}
-	return "(" + Column(t.Due) + "::timestamp" + t.inZone() + ")"
+	return "(" + Column(t.due) + "::timestamp" + AtZone(t.zone) + ")"
 }
 
 // notBefore returns the time for which a row waits, as text in the form of RFC 3339, or NULL.
-func (t *Table) notBefore() string {
+func (t Times) notBefore() string {
 	return "CASE WHEN NOT " + t.IsDue() + " THEN coalesce(to_char(" + t.DueAt() + AtZone("UTC") + `, 'YYYY-MM-DD"T"HH24:MI:SS"Z"'), 'infinity') END`
 }
 
 // ReadyAt returns since when a row could be published: the later of CreatedAt and DueAt.
-func (t *Table) ReadyAt() string {
-	if t.Due == "" {
+func (t Times) ReadyAt() string {
+	if t.due == "" {
 		return t.CreatedAt()
 	}
 	return "greatest(" + t.DueAt() + ", " + t.CreatedAt() + ")"
 }
 
 // Ready is Created for ReadyAt. With a due column, it uses no index.
-func (t *Table) Ready(operator string, at time.Time) string {
-	if t.Due == "" {
+func (t Times) Ready(operator string, at time.Time) string {
+	if t.due == "" {
 		return t.Created(operator, at)
 	}
 	return t.ReadyAt() + " " + operator + " " + timestamptz(at)
@@ -85,9 +85,9 @@ func (t *Table) lasting(columns []string) []string {
 }
 
 // eachDueRange joins a query for each of the dueRanges.
-func (t *Table) eachDueRange(query func(within string) string) string {
+func (p *Polling) eachDueRange(query func(within string) string) string {
 	var all []string
-	for _, within := range t.dueRanges() {
+	for _, within := range p.dueRanges() {
 		all = append(all, query(within))
 	}
 	if len(all) == 1 {
@@ -107,9 +107,9 @@ func (p *Polling) firsts(value, within, limit string) string {
 
 // countDue is Count for a table with a due column.
 func (p *Polling) countDue() string {
-	rows := p.t.eachDueRange(func(within string) string { return "SELECT 1" + p.firsts("1", within, "$1") })
-	heads := p.t.eachDueRange(func(within string) string {
-		return "SELECT s.value" + p.firsts(p.t.ReadyAt(), within, "1")
+	rows := p.eachDueRange(func(within string) string { return "SELECT 1" + p.firsts("1", within, "$1") })
+	heads := p.eachDueRange(func(within string) string {
+		return "SELECT s.value" + p.firsts(p.t.Times().ReadyAt(), within, "1")
 	})
 	return "SELECT (SELECT count(*) FROM (SELECT FROM (" + rows + ") AS r LIMIT $1) AS s), " +
 		"(SELECT extract(epoch FROM statement_timestamp() - min(h.value))::float8 FROM (" + heads + ") AS h WHERE isfinite(h.value))"
@@ -117,5 +117,5 @@ func (p *Polling) countDue() string {
 
 // CountNotDue returns the number of unpublished rows that wait for their time, up to $1. The table must have a due column.
 func (p *Polling) CountNotDue() string {
-	return "SELECT count(*) FROM (SELECT" + p.firsts("1", "NOT ("+p.t.reached()+")", "$1") + " LIMIT $1) AS r"
+	return "SELECT count(*) FROM (SELECT" + p.firsts("1", "NOT ("+p.t.Times().reached()+")", "$1") + " LIMIT $1) AS r"
 }

@@ -73,7 +73,7 @@ func TestDueTimeWithoutZoneIsInTheServersZone(t *testing.T) {
 		)
 		sql := opened.Polling(false)
 		for _, err := range []error{
-			conn.QueryRow(t.Context(), "SELECT string_agg(id::text, '' ORDER BY id)"+opened.From()+" WHERE "+opened.IsDue()).Scan(&ids),
+			conn.QueryRow(t.Context(), "SELECT string_agg(id::text, '' ORDER BY id)"+opened.From()+" WHERE "+opened.Times().IsDue()).Scan(&ids),
 			conn.QueryRow(t.Context(), sql.Count(), 100).Scan(&due, &age),
 			conn.QueryRow(t.Context(), sql.CountNotDue(), 100).Scan(&waiting),
 		} {
@@ -95,8 +95,8 @@ func TestConfiguredZoneAppliesToAllTimesButNotToTheMapping(t *testing.T) {
 	for _, s.TimeZone = range []string{"America/New_York", "Asia/Tokyo"} {
 		now, opened := "(now() AT TIME ZONE '"+s.TimeZone+"')", openDelayed(t, conn, s)
 		testkit.Exec(t, url, "TRUNCATE outbox; INSERT INTO outbox (id, created_at, due) VALUES (1, "+now+", "+now+"), (2, "+now+", "+now+" + '1 min')")
-		testkit.Exec(t, url, opened.Finish()+" WHERE "+opened.IsDue())
-		recent := outboxsql.And(opened.Created(">", time.Now().Add(-time.Minute)), opened.Ready("<", time.Now().Add(2*time.Minute)))
+		testkit.Exec(t, url, opened.Finish()+" WHERE "+opened.Times().IsDue())
+		recent := outboxsql.And(opened.Times().Created(">", time.Now().Add(-time.Minute)), opened.Times().Ready("<", time.Now().Add(2*time.Minute)))
 		got := testkit.Value[string](t, url, "SELECT string_agg(concat(id, "+now+" - published_at BETWEEN '0' AND '1 min', "+recent+"), ' ' ORDER BY id)"+opened.From())
 		if got != "1tt 2t" || opened.Polling(true).Mapping() != mapping {
 			t.Errorf("%s: rows %s, mapping %s", s.TimeZone, got, opened.Polling(true).Mapping())
@@ -117,13 +117,13 @@ func TestTakeoverLeavesOutRowsThatAreNotDue(t *testing.T) {
 	opened := openDelayed(t, conn, delayedSpec("due"))
 	var k outboxsql.Takeover
 	if err := outboxsql.Reading(t.Context(), conn, func(tx pgx.Tx) (err error) {
-		k, err = opened.ReadTakeover(t.Context(), tx, outboxsql.Beginning{})
+		k, err = outboxsql.ReadTakeover(t.Context(), tx, opened, outboxsql.Beginning{})
 		return err
 	}); err != nil {
 		t.Fatal(err)
 	}
 	testkit.Exec(t, url, "INSERT INTO outbox (created_at) VALUES ('2020-01-01'); UPDATE outbox SET published_at = now()")
-	if ids := testkit.Value[string](t, url, "SELECT string_agg(id::text, ' ' ORDER BY id)"+opened.From()+" WHERE "+opened.Before(k)); ids != "1 1000" {
+	if ids := testkit.Value[string](t, url, "SELECT string_agg(id::text, ' ' ORDER BY id)"+opened.From()+" WHERE "+k.Condition(opened)); ids != "1 1000" {
 		t.Errorf("rows %s count as done before", ids)
 	}
 }
@@ -146,7 +146,7 @@ func TestIdlePollReadsNoRowThatIsNotDue(t *testing.T) {
 			testkit.Exec(t, url, fmt.Sprintf(delayed, c.typ)+"DO $do$ "+s.IndexBlock()+" $do$")
 			conn := testkit.Connect(t, url)
 			opened := openDelayed(t, conn, s)
-			access, err := opened.Access(t.Context(), conn, "due", "id")
+			access, err := outboxsql.ReadAccess(t.Context(), conn, opened, "due", "id")
 			if err != nil || !access.Indexed {
 				t.Fatalf("the index is not recognized: %v", err)
 			}

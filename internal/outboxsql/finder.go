@@ -20,8 +20,8 @@ type Finder struct {
 // Finders returns the columns by which new rows can be found, the best first: those that grow come before those that are only likely to. Of each
 // kind, those with an index of all rows come first, then those with an index of the pending rows, then those without one. Of two that grow and
 // are otherwise equal, created_at comes last: a recovery can publish its gap first only if verification has used another column.
-func (t *Table) Finders(ctx context.Context, q Querier) ([]Finder, error) {
-	indexes, err := t.IndexesOfNewRows(ctx, q, t.findingColumns())
+func Finders(ctx context.Context, q Querier, t *Table) ([]Finder, error) {
+	indexes, err := IndexesOfNewRows(ctx, q, t, t.findingColumns())
 	if err != nil {
 		return nil, err
 	}
@@ -29,9 +29,9 @@ func (t *Table) Finders(ctx context.Context, q Querier) ([]Finder, error) {
 }
 
 // FindersWith is Finders for a caller that has the table's part of FullIndexesOfAll. Only a table with a mark can use other indexes, and needs q.
-func (t *Table) FindersWith(ctx context.Context, q Querier, full Indexes) ([]Finder, error) {
+func FindersWith(ctx context.Context, q Querier, t *Table, full Indexes) ([]Finder, error) {
 	if t.MarkColumn() != "" {
-		return t.Finders(ctx, q)
+		return Finders(ctx, q, t)
 	}
 	return t.FindersBy(full), nil
 }
@@ -48,7 +48,7 @@ func (t *Table) FindersBy(indexes Indexes) (finders []Finder) {
 		index.Column = name
 		finders = append(finders, Finder{index, indexed})
 	}
-	slices.SortStableFunc(finders, func(a, b Finder) int { return t.rank(b) - t.rank(a) })
+	slices.SortStableFunc(finders, func(a, b Finder) int { return b.rank(t) - a.rank(t) })
 	return finders
 }
 
@@ -58,7 +58,7 @@ func (t *Table) FindersBy(indexes Indexes) (finders []Finder) {
 //	grows                10             8            6
 //	grows, created_at     9             7            5
 //	likely to grow        4             2            0
-func (t *Table) rank(f Finder) (rank int) {
+func (f Finder) rank(t *Table) (rank int) {
 	grows := t.GrowthOf(f.Column).Grows()
 	if grows {
 		rank += 6
@@ -76,15 +76,15 @@ func (t *Table) rank(f Finder) (rank int) {
 }
 
 // IndexesOfNewRows returns the indexes that begin with one of some columns, and have every new row that is pending.
-func (t *Table) IndexesOfNewRows(ctx context.Context, q Querier, columns []string) (Indexes, error) {
+func IndexesOfNewRows(ctx context.Context, q Querier, t *Table, columns []string) (Indexes, error) {
 	all, err := ReadIndexes(ctx, q, t.Name, t.MarkColumn())
-	return slices.DeleteFunc(all, func(i Index) bool { return !slices.Contains(columns, i.Column) || !t.hasPendingRows(ctx, q, i) }), err
+	return slices.DeleteFunc(all, func(i Index) bool { return !slices.Contains(columns, i.Column) || !hasPendingRows(ctx, q, t, i) }), err
 }
 
 // hasPendingRows reports whether an index has every new row that is pending. A condition can be written in many ways, so the server
 // evaluates it for each pending value. That reads no table. An index whose condition the role cannot evaluate is of no use. false is the safe
 // answer, also after an error: with a wrong true, verification would not see some rows.
-func (t *Table) hasPendingRows(ctx context.Context, q Querier, index Index) (has bool) {
+func hasPendingRows(ctx context.Context, q Querier, t *Table, index Index) (has bool) {
 	if index.Where == "" {
 		return true
 	}
@@ -92,7 +92,7 @@ func (t *Table) hasPendingRows(ctx context.Context, q Querier, index Index) (has
 	mark := t.Published
 	values := mark.Pending
 	test := index.Where + " IS TRUE"
-	only := mark.isPending(t.base(t.MarkColumn()), t.flagged())
+	only := mark.isPending(t.types().base(t.MarkColumn()), t.flagged())
 	switch {
 	case len(values) > 0:
 	case t.flagged() && index.markIsNull:

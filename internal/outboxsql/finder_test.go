@@ -46,7 +46,7 @@ func TestAPartialIndexFindsNewRowsOnlyIfItHasThePendingOnes(t *testing.T) {
 		must(t, err)
 		table, err := outboxsql.Open(t.Context(), tx, outboxsql.Spec{Table: &event.Table{Name: "public.t", Kind: event.KindEvent}, Published: c.mark})
 		must(t, err)
-		finders, err := table.Finders(t.Context(), tx)
+		finders, err := outboxsql.Finders(t.Context(), tx, table)
 		must(t, err)
 		if got := slices.ContainsFunc(finders, func(f outboxsql.Finder) bool { return f.Indexed && f.Where != "" }); got != c.want {
 			t.Errorf("mark %+v, index WHERE %s: the finders are %+v", c.mark, c.where, finders)

@@ -14,9 +14,9 @@ import (
 
 // CheckConstraints returns an *event.SchemaError if the length, the domain or a constraint of a column excludes a value of only or
 // published. Open checks just the types. It needs USAGE on the schemas of the table and the types.
-func (t *Table) CheckConstraints(ctx context.Context, tx pgx.Tx) error {
+func CheckConstraints(ctx context.Context, tx pgx.Tx, t *Table) error {
 	for _, column := range slices.Sorted(maps.Keys(t.Only)) {
-		if err := t.checkCanHold(ctx, tx, "only", column, t.selected(column)); err != nil {
+		if err := checkCanHold(ctx, tx, t, "only", column, t.selected(column)); err != nil {
 			return err
 		}
 	}
@@ -26,19 +26,19 @@ func (t *Table) CheckConstraints(ctx context.Context, tx pgx.Tx) error {
 	}
 	values := notNull(m.Pending)
 	if len(values) == 0 && len(m.Pending) > 0 { // only NULL
-		if err := t.checkCanHold(ctx, tx, "published", m.Column, nil); err != nil {
+		if err := checkCanHold(ctx, tx, t, "published", m.Column, nil); err != nil {
 			return err
 		}
 	}
 	if m.Done != "" {
 		values = append(values, m.Done)
 	}
-	return t.checkCanHold(ctx, tx, "published", m.Column, values)
+	return checkCanHold(ctx, tx, t, "published", m.Column, values)
 }
 
 // checkCanHold checks that a column can hold each value, or NULL if there is none. It ignores constraints on several columns. key names the
 // setting, for the *event.SchemaError. A value that a domain refuses leaves tx aborted.
-func (t *Table) checkCanHold(ctx context.Context, tx pgx.Tx, key, column string, values []string) error {
+func checkCanHold(ctx context.Context, tx pgx.Tx, t *Table, key, column string, values []string) error {
 	const query = `SELECT format_type(a.atttypid, a.atttypmod), a.attnotnull,
  ARRAY(SELECT pg_get_expr(c.conbin, c.conrelid) FROM pg_constraint c WHERE c.conrelid = a.attrelid AND c.contype = 'c' AND c.conkey = ARRAY[a.attnum])
  FROM pg_attribute a WHERE a.attrelid = to_regclass($1) AND a.attname = $2`
@@ -56,7 +56,7 @@ func (t *Table) checkCanHold(ctx context.Context, tx pgx.Tx, key, column string,
 	}
 	for _, value := range values {
 		// The cast cuts a value that is too long.
-		sql := "SELECT (" + t.base(column) + " = " + Literal(value) + " AND " + And(checks...) + ") IS NOT FALSE" +
+		sql := "SELECT (" + t.types().base(column) + " = " + Literal(value) + " AND " + And(checks...) + ") IS NOT FALSE" +
 			" FROM (SELECT " + Literal(value) + "::" + typ + " AS " + ident(column) + ") AS t"
 		var held bool
 		err := tx.QueryRow(ctx, sql, pgx.QueryExecModeExec).Scan(&held)

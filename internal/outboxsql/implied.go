@@ -27,22 +27,22 @@ func counterexample(table, query, index string) string {
 }
 
 // conditionsOf returns a query for the conditions that name the mark, in the indexes of a table and its partitions.
-func (s Spec) conditionsOf(oid string) string {
+func (x pendingIndex) conditionsOf(oid string) string {
 	return `SELECT DISTINCT expr FROM (SELECT pg_get_expr(indpred, indrelid) AS expr FROM pg_index
       WHERE indrelid = ANY (ARRAY(` + pgcatalog.Parts(oid) + `)) OFFSET 0) AS i
-      WHERE position(quote_ident(nullif(` + Literal(s.MarkColumn()) + `, '')) IN expr) > 0`
+      WHERE position(quote_ident(nullif(` + Literal(x.column) + `, '')) IN expr) > 0`
 }
 
 // unfitConditions returns those results of conditionsOf that the planner cannot use for the unpublished rows, as after a change of
 // published.pending. A condition that the role cannot read counts as fit.
-func (t *Table) unfitConditions(ctx context.Context, q Querier, conditions []string) ([]string, error) {
+func unfitConditions(ctx context.Context, q Querier, t *Table, conditions []string) ([]string, error) {
 	if !t.Has(t.MarkColumn()) {
 		return nil, nil
 	}
 
 	var unfit []string
 	for _, condition := range conditions {
-		fits, err := t.implies(ctx, connOf(q), condition)
+		fits, err := implies(ctx, connOf(q), t, condition)
 		if refused := pgerr.Code(err) != "" && !pgsession.IsLockTimeout(err); err != nil && !refused {
 			return nil, fmt.Errorf("check an index of %s: %w", t.Name, err)
 		}
@@ -54,8 +54,8 @@ func (t *Table) unfitConditions(ctx context.Context, q Querier, conditions []str
 }
 
 // implies reports whether the planner can prove a condition for unpublished rows. It leaves a transaction of conn as it was, also after an error.
-func (t *Table) implies(ctx context.Context, conn *pgx.Conn, condition string) (proven bool, err error) {
-	if condition == "("+t.pendingSQL(t.markKind())+")" {
+func implies(ctx context.Context, conn *pgx.Conn, t *Table, condition string) (proven bool, err error) {
+	if condition == "("+pendingIndexOf(t.Spec).pendingSQL(t.markKind())+")" {
 		return true, nil
 	}
 

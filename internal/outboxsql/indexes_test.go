@@ -74,10 +74,10 @@ func TestPollingAndItsScriptAgreeOnWhichIndexServes(t *testing.T) {
 		table, err := outboxsql.Open(t.Context(), conn, spec)
 		must(t, err)
 
-		before, err := table.Access(t.Context(), conn, "id")
+		before, err := outboxsql.ReadAccess(t.Context(), conn, table, "id")
 		must(t, err)
 		testkit.Exec(t, url, "DO $do$ "+spec.IndexBlock()+" $do$; DO $do$ "+spec.IndexBlock()+" $do$")
-		after, err := table.Access(t.Context(), conn, "id")
+		after, err := outboxsql.ReadAccess(t.Context(), conn, table, "id")
 		must(t, err)
 
 		added := testkit.Value[int](t, url, "SELECT count(*) - 1 FROM pg_indexes WHERE tablename = 't'")

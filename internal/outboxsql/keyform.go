@@ -94,7 +94,7 @@ func (f KeyForm) SameTime(was KeyForm) bool {
 func (t *Table) HasUUIDs() bool { return t.TypeOf(t.IDName()) == pgtype.UUIDOID }
 
 // KeysOf returns the keys of the rows that have one of some ids. If an id does not fit the column, the error is NotOfType.
-func (t *Table) KeysOf(ctx context.Context, conn *pgx.Conn, ids []string) (keys []string, err error) {
+func KeysOf(ctx context.Context, conn *pgx.Conn, t *Table, ids []string) (keys []string, err error) {
 	err = Reading(ctx, conn, func(tx pgx.Tx) error {
 		return Rows(ctx, tx, "SELECT "+t.Key()+t.From()+" WHERE "+t.IDIn(ids), nil, func(row decoder.Tuple) error {
 			keys = append(keys, string(t.Binding.AppendKey(nil, row[0].Data, row[1].Data)))
@@ -106,8 +106,8 @@ func (t *Table) KeysOf(ctx context.Context, conn *pgx.Conn, ids []string) (keys 
 
 // NewestKey returns the key of the row with the highest finite created_at, or "". It may read the whole table, for ten seconds at most,
 // and waits a second for a lock: see TimedOut.
-func (t *Table) NewestKey(ctx context.Context, conn *pgx.Conn) (key string, err error) {
-	sql := "SELECT " + t.Key() + t.From() + " WHERE " + t.Created("<", time.Now().AddDate(100, 0, 0)) + " ORDER BY 2 DESC LIMIT 1"
+func NewestKey(ctx context.Context, conn *pgx.Conn, t *Table) (key string, err error) {
+	sql := "SELECT " + t.Key() + t.From() + " WHERE " + t.Times().Created("<", time.Now().AddDate(100, 0, 0)) + " ORDER BY 2 DESC LIMIT 1"
 	err = Reading(ctx, conn, pgsession.Within(ctx, 10*time.Second, func(tx pgx.Tx) error {
 		if _, err := tx.Exec(ctx, SetLocal("lock_timeout = 1s")); err != nil {
 			return err

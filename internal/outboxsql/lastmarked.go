@@ -22,10 +22,10 @@ type MarkedRow struct {
 
 // LastMarked returns about the last rows that were marked by transactions below an id. It leaves out those of a takeover.
 // Of a large table it reads the newest rows. It reads further only if none of those is marked, as behind a backlog.
-func (t *Table) LastMarked(ctx context.Context, tx pgx.Tx, k Takeover, belowXID uint64, most int) (rows []MarkedRow, err error) {
+func LastMarked(ctx context.Context, tx pgx.Tx, t *Table, k Takeover, belowXID uint64, most int) (rows []MarkedRow, err error) {
 	earlier := fmt.Sprintf("age(t.xmin) > age('%d'::xid)", uint32(belowXID))
-	marked := And(t.Done(), earlier, "("+t.Before(k)+") IS NOT TRUE")
-	columns := t.Key() + ", " + epochOf(t.readyAtOrNull()) + ", " + epochOf(t.markedAt())
+	marked := And(t.Done(), earlier, "("+k.Condition(t)+") IS NOT TRUE")
+	columns := t.Key() + ", " + epochOf(t.Times().readyAtOrNull()) + ", " + epochOf(t.markedAt())
 	read := func(within, order string) error {
 		sql := fmt.Sprint("SELECT ", columns, t.From(), " WHERE ", And(within, marked), " ORDER BY ", order, " LIMIT ", most)
 		return Rows(ctx, tx, sql, nil, func(row decoder.Tuple) error {
@@ -35,29 +35,29 @@ func (t *Table) LastMarked(ctx context.Context, tx pgx.Tx, k Takeover, belowXID 
 		})
 	}
 
-	activity, err := t.Activity(ctx, tx)
+	activity, err := ReadActivity(ctx, tx, t.Name)
 	if err != nil {
 		return nil, err
 	}
-	lastMarkFirst := "coalesce(" + t.markedAt() + ", " + t.readyAtOrNull() + ") DESC NULLS LAST, " + t.lastFirst()
+	lastMarkFirst := "coalesce(" + t.markedAt() + ", " + t.Times().readyAtOrNull() + ") DESC NULLS LAST, " + t.order.lastFirst()
 	if activity.Bytes <= SmallTable {
 		err = read("true", lastMarkFirst)
 		return rows, err
 	}
-	newest, err := t.NewestRows(ctx, tx)
+	newest, err := NewestRows(ctx, tx, t)
 	if err == nil {
 		err = read(newest, lastMarkFirst)
 	}
 	if err == nil && len(rows) == 0 {
-		err = read("true", t.lastFirst())
+		err = read("true", t.order.lastFirst())
 	}
 	return rows, err
 }
 
 const noTime = "NULL::timestamptz"
 
-func (t *Table) readyAtOrNull() string {
-	if t.CreatedName() == "" {
+func (t Times) readyAtOrNull() string {
+	if t.created == "" {
 		return noTime
 	}
 	return t.ReadyAt()

@@ -41,18 +41,18 @@ type filtered struct {
 	values   string
 }
 
-// LeftOut compares the newest rows with the filter. Of a large table it reads only the end, and without a filter nothing.
-func (t *Table) LeftOut(ctx context.Context, tx pgx.Tx) (LeftOut, error) {
+// ReadLeftOut compares the newest rows with the filter. Of a large table it reads only the end, and without a filter nothing.
+func ReadLeftOut(ctx context.Context, tx pgx.Tx, t *Table) (LeftOut, error) {
 	if len(t.Only) == 0 {
 		return LeftOut{}, nil
 	}
-	activity, err := t.Activity(ctx, tx)
+	activity, err := ReadActivity(ctx, tx, t.Name)
 	if err != nil {
 		return LeftOut{}, err
 	}
 	recent := "true"
 	if activity.Bytes > SmallTable {
-		recent, err = t.NewestRows(ctx, tx)
+		recent, err = NewestRows(ctx, tx, t)
 		if err != nil {
 			return LeftOut{}, err
 		}

@@ -34,8 +34,8 @@ func TestALockedTableHoldsUpNoQueryAboutAnother(t *testing.T) {
 	// No plan may call a function for the indexes of all tables.
 	for _, plan := range []string{"enable_nestloop = on", "enable_nestloop = off", "enable_indexscan = off"} {
 		_, setErr := sql.Exec(t.Context(), "SET lock_timeout = '250ms'; SET jit = off; SET "+plan)
-		_, accessErr := free.Access(t.Context(), sql, "seq")
-		_, indexErr := free.IndexOn(t.Context(), sql, "seq")
+		_, accessErr := outboxsql.ReadAccess(t.Context(), sql, free, "seq")
+		_, indexErr := outboxsql.IndexOn(t.Context(), sql, free.Name, "seq")
 		if err := errors.Join(setErr, accessErr, indexErr); err != nil {
 			t.Errorf("with %s: %v", plan, err)
 		}

@@ -39,7 +39,7 @@ func (s Spec) MarkColumn() string {
 
 // checkMark returns an *event.SchemaError if the columns of outboxes[].published are missing, or their types do not suit its settings. It does
 // not check the default mark.
-func (t *Table) checkMark() error {
+func checkMark(t *Table) error {
 	m := t.Published
 	if err := t.require("published", m.Column, m.At); err != nil || m.Column == "" {
 		return err
@@ -60,23 +60,23 @@ func (t *Table) checkMark() error {
 }
 
 // checkValues has the server read the configured values as values of their columns, so that a wrong one is named.
-func (t *Table) checkValues(ctx context.Context, q Querier) error {
+func checkValues(ctx context.Context, q Querier, t *Table) error {
 	for _, column := range slices.Sorted(maps.Keys(t.Only)) {
 		if values := t.selected(column); len(values) > 0 {
-			if _, err := t.equal(ctx, q, "only", column, values[0], values); err != nil {
+			if _, err := equal(ctx, q, t, "only", column, values[0], values); err != nil {
 				return ofKey("only", err)
 			}
 		}
 	}
-	return ofKey("published", t.checkMarkValues(ctx, q))
+	return ofKey("published", checkMarkValues(ctx, q, t))
 }
 
 // checkMarkValues checks that the done and pending values fit the mark's type, and that done is not also pending. Without a done value, it
 // compares a pending one, only so that the server parses them all.
-func (t *Table) checkMarkValues(ctx context.Context, q Querier) error {
+func checkMarkValues(ctx context.Context, q Querier, t *Table) error {
 	m := t.Published
 	if !m.hasValues() {
-		return t.checkMillis(ctx, q)
+		return checkMillis(ctx, q, t)
 	}
 	value, pending := m.Done, notNull(m.Pending)
 	if value == "" {
@@ -85,7 +85,7 @@ func (t *Table) checkMarkValues(ctx context.Context, q Querier) error {
 		}
 		value = pending[0]
 	}
-	same, err := t.equal(ctx, q, "published", m.Column, value, pending)
+	same, err := equal(ctx, q, t, "published", m.Column, value, pending)
 	if same && m.Done != "" {
 		return &event.SchemaError{Table: t.Name, Column: m.Column, Reason: "published.done is also a value of published.pending"}
 	}
@@ -98,7 +98,7 @@ func (t *Table) inMillis() bool {
 }
 
 // checkMillis refuses a bigint mark that is not NULL in new rows, which would all count as published.
-func (t *Table) checkMillis(ctx context.Context, q Querier) error {
+func checkMillis(ctx context.Context, q Querier, t *Table) error {
 	if !t.inMillis() {
 		return nil
 	}
@@ -116,7 +116,7 @@ func (t *Table) checkMillis(ctx context.Context, q Querier) error {
 
 // equal reports whether a value is one of others, in the type of a column. Typed parameters need no privilege on the type's schema. A value that
 // does not fit the type is an *event.SchemaError, which names the setting key. q must be a *pgx.Conn or a pgx.Tx.
-func (t *Table) equal(ctx context.Context, q Querier, key, column, value string, others []string) (bool, error) {
+func equal(ctx context.Context, q Querier, t *Table, key, column, value string, others []string) (bool, error) {
 	conn := connOf(q)
 	if conn == nil {
 		return false, fmt.Errorf("check %s of %s: %T is no connection", key, t.Name, q)
@@ -152,11 +152,11 @@ func (t *Table) Ours() string {
 		null := Column(name) + " IS NULL"
 		switch len(values) {
 		case len(t.Only[name]):
-			terms = append(terms, t.isOneOf(name, values))
+			terms = append(terms, t.types().isOneOf(name, values))
 		case 0:
 			terms = append(terms, null)
 		default:
-			terms = append(terms, "("+null+" OR "+t.isOneOf(name, values)+")")
+			terms = append(terms, "("+null+" OR "+t.types().isOneOf(name, values)+")")
 		}
 	}
 	return And(terms...)
@@ -169,11 +169,11 @@ func notNull(values []string) []string {
 	return slices.DeleteFunc(slices.Clone(values), func(value string) bool { return value == event.Null })
 }
 
-func (t *Table) isOneOf(column string, values []string) string {
+func (c columnTypes) isOneOf(column string, values []string) string {
 	in := " IN (" + List(values, Literal) + ")"
 	// citext and some collations ignore case, which a slot's filter cannot. CASE keeps the planner from expecting hardly any row.
-	if oid := t.TypeOf(column); oid == pgtype.TextOID || oid == pgtype.VarcharOID || oid >= firstUserOID {
-		return And(t.base(column)+in, "CASE WHEN "+Column(column)+"::text"+bytewise+in+" THEN true END")
+	if oid := c.of(column); oid == pgtype.TextOID || oid == pgtype.VarcharOID || oid >= firstUserOID {
+		return And(c.base(column)+in, "CASE WHEN "+Column(column)+"::text"+bytewise+in+" THEN true END")
 	}
 	return Column(column) + in
 }
@@ -205,12 +205,12 @@ func (t *Table) Unpublished() string {
 	if t.MarkColumn() == "" {
 		return t.Ours()
 	}
-	return And(t.Published.isPending(t.base(t.MarkColumn()), t.flagged()), t.Ours())
+	return And(t.Published.isPending(t.types().base(t.MarkColumn()), t.flagged()), t.Ours())
 }
 
 // Done returns the condition for our rows that are marked as published. Without a mark, none is.
 func (t *Table) Done() string {
-	column := t.base(t.MarkColumn())
+	column := t.types().base(t.MarkColumn())
 	switch {
 	case t.MarkColumn() == "":
 		return "false"
@@ -244,7 +244,7 @@ func (t *Table) Finish() string {
 	case t.flagged():
 		value = "true"
 	case t.inMillis():
-		value = "(extract(epoch FROM " + t.markTime() + ") * 1000)::bigint"
+		value = "(extract(epoch FROM " + t.Times().markTime() + ") * 1000)::bigint"
 	}
 	sql := "UPDATE " + t.Quoted() + " AS t SET " + markName(t.MarkColumn()) + " = " + value
 	if t.Published.At != "" {

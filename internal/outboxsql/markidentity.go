@@ -23,7 +23,7 @@ func (m MarkIdentity) Replaces(former MarkIdentity) bool {
 }
 
 // MayHaveDone reports whether the table has a row that is marked as published. It reads few rows, and is true if those are not all.
-func (t *Table) MayHaveDone(ctx context.Context, q Querier) (may bool, err error) {
+func MayHaveDone(ctx context.Context, q Querier, t *Table) (may bool, err error) {
 	const sample = "1000"
 	query := "SELECT count(*) = " + sample + " OR bool_or(s.done) IS TRUE FROM (SELECT " + t.Done() + " AS done" + t.From() + " LIMIT " + sample + ") AS s"
 	err = q.QueryRow(ctx, query, pgx.QueryExecModeExec).Scan(&may)
@@ -31,7 +31,7 @@ func (t *Table) MayHaveDone(ctx context.Context, q Querier) (may bool, err error
 }
 
 // CountUnlessDone counts our rows, up to most. It returns 0 if one of them is marked as published. It may read the whole table.
-func (t *Table) CountUnlessDone(ctx context.Context, q Querier, most int) (rows int, err error) {
+func CountUnlessDone(ctx context.Context, q Querier, t *Table, most int) (rows int, err error) {
 	query := "SELECT count(*) FROM (SELECT" + t.From() + " WHERE " + t.Ours() + " LIMIT " + strconv.Itoa(most) + ") AS s" +
 		" WHERE NOT EXISTS (SELECT" + t.From() + " WHERE " + t.Done() + ")"
 	err = q.QueryRow(ctx, query, pgx.QueryExecModeExec).Scan(&rows)

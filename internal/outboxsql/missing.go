@@ -16,8 +16,8 @@ type Range struct {
 	Pending bool `json:"pending,omitempty"`
 }
 
-// InRange returns the condition for the rows of a range. If the table lacks its column, any row may be among them.
-func (t *Table) InRange(r Range) string {
+// Condition returns the condition for the rows of a range. If the table lacks its column, any row may be among them.
+func (r Range) Condition(t *Table) string {
 	if !t.Has(r.Column) {
 		return "true"
 	}
@@ -81,15 +81,15 @@ func (m MissingRows) Without(other MissingRows) MissingRows {
 	return m
 }
 
-// Missing returns the condition for our rows among m, and the same in parts that can each use an index.
-func (t *Table) Missing(m MissingRows) (whole string, indexed []string) {
+// Conditions returns the condition for our rows among m, and the same in parts that can each use an index.
+func (m MissingRows) Conditions(t *Table) (whole string, indexed []string) {
 	var terms []string
 	for _, r := range m.Ranges {
 		among := t.Ours()
 		if r.Pending {
 			among = t.Unpublished()
 		}
-		terms = append(terms, And(among, t.InRange(r)))
+		terms = append(terms, And(among, r.Condition(t)))
 	}
 	indexed = slices.Clone(terms)
 	if len(m.IDs) > 0 {

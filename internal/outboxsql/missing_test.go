@@ -50,7 +50,7 @@ func TestWhichRowsARecordOfMissingRowsSelects(t *testing.T) {
 			"Ba":  {Ranges: ranges{{Column: "Tx", UpTo: "9", Pending: true}, {Column: "N", After: "0"}}},
 			"ABa": {Ranges: ranges{{Column: "renamed", UpTo: "0"}}},
 		} {
-			whole, indexed := s.Missing(m)
+			whole, indexed := m.Conditions(s.Table)
 			s.want(whole, want)
 			s.want(outboxsql.Or(indexed...), want)
 		}

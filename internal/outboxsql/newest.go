@@ -27,13 +27,13 @@ const bytesSQL = "coalesce(sum(pg_relation_size(id)), 0)::bigint"
 // SmallTable is the size in bytes up to which monitoring may read a table whole.
 const SmallTable = 16 << 20
 
-// Activity reads the statistics and the catalog, and no row.
-func (t *Table) Activity(ctx context.Context, q Querier) (a Activity, err error) {
+// ReadActivity reads the statistics and the catalog, and no row.
+func ReadActivity(ctx context.Context, q Querier, table string) (a Activity, err error) {
 	query := `SELECT ` + bytesSQL + `, sum(pg_stat_get_tuples_updated(id))::bigint, sum(pg_stat_get_dead_tuples(id))::bigint,
 		(SELECT relkind = 'p' FROM pg_class WHERE oid = $1::text::regclass), clock_timestamp()
 		FROM (` + pgcatalog.Parts("$1::text::regclass") + ") AS part"
-	if err := q.QueryRow(ctx, query, t.Quoted()).Scan(&a.Bytes, &a.Updates, &a.Dead, &a.Partitioned, &a.At); err != nil {
-		return a, fmt.Errorf("read size of %s: %w", t.Name, err)
+	if err := q.QueryRow(ctx, query, Quote(table)).Scan(&a.Bytes, &a.Updates, &a.Dead, &a.Partitioned, &a.At); err != nil {
+		return a, fmt.Errorf("read size of %s: %w", table, err)
 	}
 	return a, nil
 }
@@ -43,7 +43,7 @@ const newestRows, newestPages = 20_000, 200
 
 // NewestRows returns a condition for about the newest rows of a large table, with which a statement reads no others. Without an index, these
 // are the rows in the last pages of the table, or of its newest partition.
-func (t *Table) NewestRows(ctx context.Context, q Querier) (string, error) {
+func NewestRows(ctx context.Context, q Querier, t *Table) (string, error) {
 	indexes, err := ReadIndexes(ctx, q, t.Name, "")
 	if err != nil {
 		return "", err
@@ -67,9 +67,9 @@ func (t *Table) NewestRows(ctx context.Context, q Querier) (string, error) {
 const mayReadSQL = "has_schema_privilege(t.relnamespace, 'USAGE') AND has_table_privilege(t.oid, 'SELECT') AND NOT row_security_active(t.oid)"
 
 // MayRead reports whether the table exists, and the role may read every row of it.
-func (t *Table) MayRead(ctx context.Context, q Querier) (may bool, err error) {
+func MayRead(ctx context.Context, q Querier, table string) (may bool, err error) {
 	const query = "SELECT coalesce(bool_and(" + mayReadSQL + "), false) FROM pg_class t WHERE t.oid = (" + oidOfName + ")"
-	err = q.QueryRow(ctx, query, t.Name).Scan(&may)
+	err = q.QueryRow(ctx, query, table).Scan(&may)
 	return may, err
 }
 

@@ -68,7 +68,7 @@ func openAll(ctx context.Context, q Querier, specs []Spec, columns map[string][]
 		if o.Table == nil {
 			continue
 		}
-		switch err := o.Table.checkWithServer(ctx, q, passed); {
+		switch err := checkWithServer(ctx, q, o.Table, passed); {
 		case errors.As(err, new(*event.SchemaError)):
 			o.Table, o.Unfit = nil, err
 		case err != nil:
@@ -80,15 +80,15 @@ func openAll(ctx context.Context, q Querier, specs []Spec, columns map[string][]
 
 // checkWithServer checks the configured values, and reads what types need that are not built in. passed holds the checks that
 // other tables have passed, so that tenants with the same settings and types need them only once.
-func (t *Table) checkWithServer(ctx context.Context, q Querier, passed map[string]bool) error {
-	if values := t.typedValues(); !passed[values] || t.inMillis() { // checkMillis asks about the table itself
-		if err := t.checkValues(ctx, q); err != nil {
+func checkWithServer(ctx context.Context, q Querier, t *Table, passed map[string]bool) error {
+	if values := typedValues(t); !passed[values] || t.inMillis() { // checkMillis asks about the table itself
+		if err := checkValues(ctx, q, t); err != nil {
 			return err
 		}
 		passed[values] = true
 	}
 	if zone := "zone " + t.TimeZone; !passed[zone] {
-		if err := t.checkZone(ctx, q); err != nil {
+		if err := checkZone(ctx, q, t); err != nil {
 			return ofKey("time_zone", err)
 		}
 		passed[zone] = true
@@ -100,7 +100,7 @@ func (t *Table) checkWithServer(ctx context.Context, q Querier, passed map[strin
 }
 
 // typedValues returns the configured values with the types of their columns, as a key for the result of checkValues.
-func (t *Table) typedValues() string {
+func typedValues(t *Table) string {
 	types := map[string]uint32{t.Published.Column: t.TypeOf(t.Published.Column)}
 	for column := range t.Only {
 		types[column] = t.TypeOf(column)

@@ -160,13 +160,13 @@ func (o Order) Doubt() string {
 func (o Order) Keys() []string {
 	keys := make([]string, len(o.Columns))
 	for i, name := range o.Columns {
-		keys[i] = "t." + o.table.sortKey(name)
+		keys[i] = "t." + o.table.types().sortKey(name)
 	}
 	return keys
 }
 
-func (t *Table) sortKey(column string) string {
-	if isText(t.TypeOf(column)) {
+func (c columnTypes) sortKey(column string) string {
+	if isText(c.of(column)) {
 		return ident(column) + bytewise
 	}
 	return ident(column)
@@ -176,7 +176,7 @@ func (t *Table) sortKey(column string) string {
 func (o Order) SQL() string { return o.sorted(o.Columns[0]) + o.TieBreakers() }
 
 func (o Order) sorted(column string) string {
-	key := "t." + o.table.sortKey(column)
+	key := "t." + o.table.types().sortKey(column)
 	if slices.Contains(o.nullable, column) { // only then, because an ordinary index does not have this order
 		key += " NULLS FIRST"
 	}
@@ -202,7 +202,7 @@ func (o Order) TieBreakers() (sql string) {
 	if created == "" && o.ByTime {
 		created = o.Columns[0]
 	}
-	return sql + ", " + o.table.written(created)
+	return sql + ", " + o.written(created)
 }
 
 // PublishingKeys returns Keys for telling which of two rows was published first. A row whose due time is NULL, or was past when it was written,
@@ -213,7 +213,7 @@ func (o Order) PublishingKeys() []string {
 	}
 	keys := o.Keys()
 	if o.table.Due != "" {
-		keys[0] = o.table.ReadyAt()
+		keys[0] = o.table.Times().ReadyAt()
 	}
 	return keys
 }
@@ -226,19 +226,19 @@ func (o Order) Compare(operator string, values []string) string {
 	}
 	bounds := make([]string, len(values))
 	for i, value := range values {
-		keys[i], bounds[i] = o.table.orderedSides(columns[i], keys[i], value)
+		keys[i], bounds[i] = o.table.types().orderedSides(columns[i], keys[i], value)
 	}
 	return "(" + strings.Join(keys, ", ") + ") " + operator + " (" + strings.Join(bounds, ", ") + ")"
 }
 
 // written returns the best guess at the order of inserts: by transaction, by statement, and by place on disk. The last alone is wrong as
 // soon as a row is updated or fills a gap. xmin is second choice, because savepoints and updates change it.
-func (t *Table) written(created string) string {
+func (o Order) written(created string) string {
 	var transaction string
 	switch {
 	case created == "":
 		transaction = "age(t.xmin) DESC"
-	case t.GrowthOf(created).Nullable: // rows that are older than the column keep the order that they had without it
+	case o.table.GrowthOf(created).Nullable: // rows that are older than the column keep the order that they had without it
 		transaction = Column(created) + " NULLS FIRST, CASE WHEN " + Column(created) + " IS NULL THEN age(t.xmin) END DESC"
 	default:
 		transaction = Column(created)

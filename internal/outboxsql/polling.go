@@ -72,21 +72,21 @@ type Polling struct {
 
 // Polling returns the statements for the table. indexed is Access.Indexed.
 func (t *Table) Polling(indexed bool) *Polling {
-	_, aggregateInSQL := t.AggregateHash("")
+	aggregateInSQL := t.Aggregate().inSQL()
 	p := &Polling{
 		ByID:             !t.order.Integer || !aggregateInSQL,
 		Paged:            !aggregateInSQL,
-		Whole:            !indexed || !t.Partitioned(),
+		Whole:            !indexed || !t.Aggregate().Partitioned(),
 		Indexed:          indexed,
 		TextOrder:        -1,
 		t:                t,
 		by:               t.order.Keys()[0],
-		part:             t.Partition(),
-		orderValue:       t.orderValueOf(t.order.Columns[0]),
+		part:             t.Aggregate().Partition(),
+		orderValue:       t.types().orderValueOf(t.order.Columns[0]),
 		secondOrderValue: "0",
 	}
 	if t.Due != "" && len(t.order.Columns) > 1 {
-		p.secondOrderValue = t.orderValueOf(t.order.Columns[1])
+		p.secondOrderValue = t.types().orderValueOf(t.order.Columns[1])
 	}
 
 	if first := t.order.Columns[0]; slices.Contains([]uint32{pgtype.TextOID, pgtype.VarcharOID, pgtype.UUIDOID}, t.TypeOf(first)) {
@@ -105,7 +105,7 @@ func (t *Table) Polling(indexed bool) *Polling {
 		perRow = hashOf(t.ID() + ", " + List(columns, Column))
 	}
 
-	p.aggregate, _ = t.AggregateHash(perRow)
+	p.aggregate, _ = t.Aggregate().Hash(perRow)
 	if p.Paged {
 		p.aggregate = perRow
 	}
@@ -113,9 +113,9 @@ func (t *Table) Polling(indexed bool) *Polling {
 }
 
 // orderValueOf returns the SQL expression that turns an order column into a bigint, as ColOrderValue describes.
-func (t *Table) orderValueOf(column string) string {
-	by, orderValue := "t."+t.sortKey(column), "0"
-	switch oid := t.TypeOf(column); {
+func (c columnTypes) orderValueOf(column string) string {
+	by, orderValue := "t."+c.sortKey(column), "0"
+	switch oid := c.of(column); {
 	case isInteger(oid):
 		orderValue = by
 	case isTime(oid): // microseconds; the limits are for infinity
@@ -140,8 +140,8 @@ func (p *Polling) Mapping() string {
 		}
 	}
 
-	typ, id := t.aggregateFields()
-	for key, f := range map[string]event.Field{"aggregate_type": typ, "aggregate_id": id} {
+	a := t.Aggregate()
+	for key, f := range map[string]event.Field{"aggregate_type": a.typ, "aggregate_id": a.id} {
 		add(key, f.Column)
 		add(key+".value", f.Value)
 		add(key+".path", f.Path)
@@ -237,13 +237,13 @@ func tryLock(table, part string) string {
 // A partition that a batch has locked is left out. The statement tests that with a shared lock, so run it outside a transaction.
 // Partition 0 is listed too if the mark has another type than in the layout seen, so that a batch follows and notices the change.
 func (p *Polling) Search(floor bool, seen Layout) string {
-	head := p.t.eachDueRange(func(within string) string {
+	head := p.eachDueRange(func(within string) string {
 		if floor {
 			within = And(within, p.by+" >= $4::bigint")
 		}
 		return "SELECT " + p.orderValue + " AS place, " + p.by + " AS head" + p.due(onePartition, within) + p.orderBy() + " LIMIT 1"
 	})
-	if len(p.t.dueRanges()) > 1 {
+	if len(p.dueRanges()) > 1 {
 		head += " ORDER BY head NULLS FIRST LIMIT 1"
 	}
 	// MATERIALIZED keeps the planner from testing the locks of partitions without rows, which would get in the way of other pollers.
@@ -312,7 +312,7 @@ func (p *Polling) Read(retried bool) string {
 	valued := p.by + " IS NOT NULL"
 	rows := first("true")
 	if p.t.Due != "" {
-		valued = p.t.reached()
+		valued = p.t.Times().reached()
 		rows = first(valued)
 	}
 	if o.Nullable { // an index has NULL last
@@ -365,7 +365,7 @@ func (p *Polling) Named() string {
 func (p *Polling) Listed(postponed bool) string {
 	from := p.unpublished("ANY ($1::int[])")
 	if !postponed {
-		from = And(from, p.t.IsDue())
+		from = And(from, p.t.Times().IsDue())
 	}
 	return p.selectRows(p.eventHash(), "0") + from + " AND " +
 		among(p.t.IDHash()+" & 4294967295", "unnest($2::bigint[]) & 4294967295") + p.sorted()
@@ -419,10 +419,10 @@ func (p *Polling) Count() string {
 	all := p.t.From() + " WHERE " + p.t.Unpublished()
 	if !p.Indexed { // an index of the order would lead through all published rows
 		return "SELECT count(*), extract(epoch FROM now() - min(created) FILTER (WHERE isfinite(created)))::float8 FROM (SELECT " +
-			p.t.CreatedAt() + " AS created" + all + " LIMIT $1) AS s"
+			p.t.Times().CreatedAt() + " AS created" + all + " LIMIT $1) AS s"
 	}
 	head := func(from string) string {
-		return "(SELECT " + p.t.CreatedAt() + " AS created" + from + p.orderBy() + " LIMIT 1) AS h"
+		return "(SELECT " + p.t.Times().CreatedAt() + " AS created" + from + p.orderBy() + " LIMIT 1) AS h"
 	}
 	heads := head(all)
 	if !p.Whole {
@@ -436,7 +436,7 @@ func (p *Polling) Count() string {
 func (p *Polling) PendingIDs() string {
 	rows := "SELECT " + p.t.IDHash() + " AS value" + p.t.From() + " WHERE " + p.t.Unpublished()
 	if p.t.Due != "" {
-		rows = p.t.eachDueRange(func(within string) string { return "SELECT s.value" + p.firsts(p.t.IDHash(), within, "$1") })
+		rows = p.eachDueRange(func(within string) string { return "SELECT s.value" + p.firsts(p.t.IDHash(), within, "$1") })
 	}
 	return "SELECT array_agg(coalesce(l.value, 0)) FROM (SELECT r.value FROM (" + rows + ") AS r LIMIT $1) AS l"
 }

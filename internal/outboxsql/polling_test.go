@@ -103,10 +103,10 @@ func TestOnlyTheEventThatWasReadIsMarked(t *testing.T) {
 
 func TestRowsAreToldApartByTypeAndPartition(t *testing.T) {
 	s := twins(t)
-	hash, _ := s.AggregateHash("t.id")
+	hash, _ := s.Aggregate().Hash("t.id")
 	s.want(hash+" = (SELECT "+hash+s.From()+" WHERE id = 3)", "34")
 	for name, want := range map[string]string{"a/c": "34", "a/b/c": "12", "b/c": ""} {
-		condition, _ := s.OfAggregateNamed(name)
+		condition, _ := s.Aggregate().IsNamed(name)
 		s.want(condition, want)
 	}
 
@@ -119,7 +119,7 @@ func TestRowsAreToldApartByTypeAndPartition(t *testing.T) {
 	}))
 
 	var ids []string
-	err := s.At(t.Context(), s.tx, append(addresses, outboxsql.Address{Row: 1}), func(r outboxsql.Row) error {
+	err := outboxsql.RowsAt(t.Context(), s.tx, s.Table, append(addresses, outboxsql.Address{Row: 1}), func(r outboxsql.Row) error {
 		ids = append(ids, string(r.Values[0].Data))
 		return nil
 	})

@@ -22,60 +22,72 @@ const hasUnstableText = "y.typcategory IN ('E', 'D')"
 // PollingIndex returns the statement that creates the index of unpublished rows on a table without partitions and with the usual mark, or
 // none. id is the column of the aggregate's id, and order the one that orders the rows.
 func PollingIndex(table, id, order string, marks bool) string {
-	s := Spec{Table: &event.Table{Name: table}, Marks: marks}
-	return s.createIndex(s.indexKeys(event.Field{Column: id}, ident(order), plainMark), true, true)
+	x := pendingIndexOf(Spec{Table: &event.Table{Name: table}, Marks: marks})
+	return x.create(x.keys(event.Field{Column: id}, ident(order), plainMark), true, true)
 }
 
-func (s Spec) createIndex(keys string, concurrently, named bool) string {
+// pendingIndex builds the SQL that finds and creates the index of a table's unpublished rows.
+type pendingIndex struct {
+	// column is that of the mark, or "".
+	table, column string
+	published     PublishedColumn
+	marks         bool
+}
+
+func pendingIndexOf(s Spec) pendingIndex {
+	return pendingIndex{s.Name, s.MarkColumn(), s.Published, s.Marks}
+}
+
+func (x pendingIndex) create(keys string, concurrently, named bool) string {
 	create := "CREATE INDEX "
 	if concurrently {
 		create += "CONCURRENTLY "
 	}
 	if named { // else PostgreSQL chooses a name
-		create += ident(s.indexName()) + " "
+		create += ident(x.name()) + " "
 	}
-	return create + "ON " + s.Quoted() + keys
+	return create + "ON " + Quote(x.table) + keys
 }
 
-func (s Spec) indexName() string {
+func (x pendingIndex) name() string {
 	suffix := "_polling_idx"
-	if s.Marks {
+	if x.marks {
 		suffix = "_unpublished_idx"
 	}
-	_, name, _ := strings.Cut(s.Name, ".")
+	_, name, _ := strings.Cut(x.table, ".")
 	return strings.ToValidUTF8(name[:min(len(name), 63-len(suffix))], "") + suffix
 }
 
-// indexKeys returns what follows the table in CREATE INDEX.
-func (s Spec) indexKeys(id event.Field, order string, mark markKind) string {
+// keys returns what follows the table in CREATE INDEX.
+func (x pendingIndex) keys(id event.Field, order string, mark markKind) string {
 	if id.Column != "" {
 		order = "(" + partition(hash(ident(id.Column), Literal(ifNull(id)))) + "), " + order
 	}
-	return " (" + order + ")" + s.indexWhere(mark)
+	return " (" + order + ")" + x.where(mark)
 }
 
-func (s Spec) indexWhere(mark markKind) string {
-	if s.MarkColumn() == "" {
+func (x pendingIndex) where(mark markKind) string {
+	if x.column == "" {
 		return ""
 	}
-	return " WHERE " + s.pendingSQL(mark)
+	return " WHERE " + x.pendingSQL(mark)
 }
 
 // pendingSQL returns the condition of the index.
-func (s Spec) pendingSQL(mark markKind) string {
-	column := markName(s.MarkColumn())
+func (x pendingIndex) pendingSQL(mark markKind) string {
+	column := markName(x.column)
 	if mark == enumDomainMark {
 		column = pgcompare.Base(column)
 	}
-	return s.Published.isPending(column, mark == booleanMark)
+	return x.published.isPending(column, mark == booleanMark)
 }
 
-// hasIndex returns the condition that a table has the index. Its arguments are SQL: the table's OID, the name of the column that gives
+// existsOn returns the condition that a table has the index. Its arguments are SQL: the table's OID, the name of the column that gives
 // the partition or NULL, the text for NULL in that column, the name of the first order column, and an array of unfitConditions.
 // The options 0 and 3 are ASC and DESC with their usual order of NULL.
-func (s Spec) hasIndex(table, id, null, order, unfit string) string {
+func (x pendingIndex) existsOn(table, id, null, order, unfit string) string {
 	rows := "i.indpred IS NULL"
-	if mark := s.MarkColumn(); mark != "" {
+	if mark := x.column; mark != "" {
 		const condition = "pg_get_expr(i.indpred, i.indrelid)"
 		rows = "position(quote_ident(" + Literal(mark) + ") IN " + condition + ") > 0 AND " + condition + " <> ALL (" + unfit + ")"
 	}
@@ -96,6 +108,7 @@ func (s Spec) IndexBlock() string {
 		return "(SELECT " + what + " FROM unnest(ARRAY[" + List(names, Literal) + `]) WITH ORDINALITY AS u(c, n)
     JOIN pg_attribute a ON a.attrelid = tbl AND a.attname = c JOIN pg_type y ON y.oid = a.atttypid`
 	}
+	index := pendingIndexOf(s)
 	const first = " ORDER BY n LIMIT 1)"
 	ids, types, null := s.likelyAggregate()
 	if types != nil {
@@ -111,11 +124,11 @@ func (s Spec) IndexBlock() string {
 		order = among("c", s.OrderBy[0]) + ")"
 		keys = among("string_agg(quote_ident(c) || CASE y.typcategory WHEN 'S' THEN '"+bytewise+"' ELSE '' END, ', ' ORDER BY n)", s.OrderBy...) + ")"
 	}
-	where := Literal(s.indexWhere(plainMark))
+	where := Literal(index.where(plainMark))
 	if m := s.Published; m.Column != "" && !m.hasValues() {
-		where = "coalesce(" + among(Literal(s.indexWhere(booleanMark)), m.Column) + " AND y.typcategory = 'B'), " + where + ")"
+		where = "coalesce(" + among(Literal(index.where(booleanMark)), m.Column) + " AND y.typcategory = 'B'), " + where + ")"
 	} else if m.hasValues() {
-		where = "coalesce(" + among(Literal(s.indexWhere(enumDomainMark)), m.Column) + " AND " + isEnumDomain + "), " + where + ")"
+		where = "coalesce(" + among(Literal(index.where(enumDomainMark)), m.Column) + " AND " + isEnumDomain + "), " + where + ")"
 	}
 	schema, _, _ := strings.Cut(s.Name, ".")
 	return `DECLARE
@@ -123,7 +136,7 @@ func (s Spec) IndexBlock() string {
   agg text := ` + among("CASE WHEN NOT "+hasUnstableText+" THEN c END", ids...) + first + `;
   nul text := ` + null + `;
   ord text := ` + order + `;
-  idx text := CASE WHEN to_regclass(` + Literal(ident(schema)+"."+ident(s.indexName())) + `) IS NULL THEN quote_ident(` + Literal(s.indexName()) + `) END;
+  idx text := CASE WHEN to_regclass(` + Literal(ident(schema)+"."+ident(index.name())) + `) IS NULL THEN quote_ident(` + Literal(index.name()) + `) END;
   pending text := ` + where + `;
   unfit text[] := '{}';
   cond text;
@@ -132,13 +145,13 @@ func (s Spec) IndexBlock() string {
   created regclass;
 BEGIN
   ` + proving + `;
-  FOR cond IN ` + s.conditionsOf("tbl") + ` LOOP
+  FOR cond IN ` + index.conditionsOf("tbl") + ` LOOP
     EXECUTE format(` + Literal(counterexample("%s", "%s", "%s")) + `, tbl, substr(pending, length(' WHERE ')), cond) INTO plan;
     IF NOT plan @? ` + Literal(provenEmpty) + ` THEN
       unfit := unfit || cond;
     END IF;
   END LOOP;
-  IF ` + s.hasIndex("tbl", "agg", "nul", "ord", "unfit") + ` THEN
+  IF ` + index.existsOn("tbl", "agg", "nul", "ord", "unfit") + ` THEN
     RETURN;
   ELSIF ord IS NULL THEN
     RAISE WARNING 'index not created: no integer column orders the rows of %', tbl USING HINT = 'tidegate doctor prints the SQL that adds both';

@@ -15,7 +15,7 @@ func TestIndexThatFailsAChangeOfTypeSaysSo(t *testing.T) {
 	testkit.Exec(t, url, "CREATE TABLE outbox (id int, seq int, published_at timestamptz, "+columns+")")
 	table, err := outboxsql.Open(t.Context(), conn, delayedSpec(""))
 	must(t, err)
-	access, err := table.Access(t.Context(), conn, "seq")
+	access, err := outboxsql.ReadAccess(t.Context(), conn, table, "seq")
 	must(t, err)
 	if caution := sqlcaution.Of(access.CreateIndex[0]); caution != sqlcaution.IndexBlocksTypes {
 		t.Errorf("the caution for %s is %q", access.CreateIndex[0], caution)
@@ -50,14 +50,14 @@ func TestAggregateIDThatCannotBeHashedGetsOneIndexWithoutIt(t *testing.T) {
 			spec.Marks, spec.Deletes = marks, !marks
 			table, err := outboxsql.Open(t.Context(), conn, spec)
 			must(t, err)
-			lacking, err := table.Access(t.Context(), conn, "seq")
+			lacking, err := outboxsql.ReadAccess(t.Context(), conn, table, "seq")
 			must(t, err)
 
 			script := "DO $do$ " + table.IndexBlock() + " $do$"
 			for _, create := range []string{script, lacking.CreateIndex[0]} {
 				testkit.Exec(t, url, create)
 				testkit.Exec(t, url, script)
-				access, err := table.Access(t.Context(), conn, "seq")
+				access, err := outboxsql.ReadAccess(t.Context(), conn, table, "seq")
 				must(t, err)
 				if access.Indexed || access.Unhashable != "aggregate_id" || len(access.CreateIndex) > 0 {
 					t.Errorf("%s, marks %t: the access is %+v", typ, marks, access)

@@ -32,7 +32,7 @@ func Read(ctx context.Context, tx pgx.Tx, s Spec, each func(Row) error) error {
 	if err != nil {
 		return err
 	}
-	if err := t.requireNoHiddenRows(ctx, tx); err != nil {
+	if err := requireNoHiddenRows(ctx, tx, t.Name); err != nil {
 		return err
 	}
 	sql := "SELECT " + t.All() + t.From() + " WHERE " + t.Unpublished()
@@ -74,7 +74,7 @@ func One(ctx context.Context, conn *pgx.Conn, s Spec, id []byte, key string) (Ro
 // the last of our rows. Unlike in LastRows, NULL in the order column counts as last, as it does in an index. So the row may be older than that
 // column, but sorting NULL first would read the whole table.
 func Newest(ctx context.Context, conn *pgx.Conn, s Spec) (Row, error) {
-	r, err := last(ctx, conn, s, func(t *Table) string { return And(t.Unpublished(), t.IsDue()) })
+	r, err := last(ctx, conn, s, func(t *Table) string { return And(t.Unpublished(), t.Times().IsDue()) })
 	if err != nil || r.Values != nil {
 		return r, err
 	}
@@ -83,7 +83,7 @@ func Newest(ctx context.Context, conn *pgx.Conn, s Spec) (Row, error) {
 
 func last(ctx context.Context, conn *pgx.Conn, s Spec, where func(*Table) string) (Row, error) {
 	return readOne(ctx, conn, s, "", nil, func(t *Table) string {
-		return " WHERE " + where(t) + " ORDER BY " + t.lastFirst() + " LIMIT 1"
+		return " WHERE " + where(t) + " ORDER BY " + t.order.lastFirst() + " LIMIT 1"
 	})
 }
 

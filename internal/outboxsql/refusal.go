@@ -42,9 +42,9 @@ type trigger struct {
 }
 
 // AdviseOnRefusal returns what helps against an error for which IsRefusal holds. q must have the role of the failed statement.
-func (t *Table) AdviseOnRefusal(ctx context.Context, q Querier, err error) string {
+func AdviseOnRefusal(ctx context.Context, q Querier, table string, err error) string {
 	server, _ := errors.AsType[*pgconn.PgError](err)
-	failed := t.failedTrigger(ctx, q, server.Where)
+	failed := failedTrigger(ctx, q, table, server.Where)
 
 	switch {
 	case failed != nil:
@@ -59,7 +59,7 @@ func (t *Table) AdviseOnRefusal(ctx context.Context, q Querier, err error) strin
 
 // failedTrigger returns the trigger whose function is the outermost in the context of an error, or nil if that is not known. It may be
 // a trigger of another table, which a foreign key has reached.
-func (t *Table) failedTrigger(ctx context.Context, q Querier, where string) *trigger {
+func failedTrigger(ctx context.Context, q Querier, table, where string) *trigger {
 	query := `SELECT quote_ident(tgname), (pg_identify_object('pg_class'::regclass, tgrelid, 0)).identity,
 		format('%I.%I()', n.nspname, proname), proname::text,
 		quote_ident(CASE WHEN prosecdef THEN pg_get_userbyid(proowner) ELSE current_user END), prosecdef,
@@ -71,7 +71,7 @@ func (t *Table) failedTrigger(ctx context.Context, q Querier, where string) *tri
 		ORDER BY tgrelid IN (` + pgcatalog.Parts("("+oidOfName+")") + `) DESC, g.oid`
 	const onDelete, onUpdate = 8, 16 // bits of tgtype
 
-	rows, _ := q.Query(ctx, query, t.Name, where, onDelete|onUpdate) // CollectRows returns its error
+	rows, _ := q.Query(ctx, query, table, where, onDelete|onUpdate) // CollectRows returns its error
 	all, err := pgx.CollectRows(rows, pgx.RowToAddrOfStructByPos[trigger])
 	if err != nil {
 		return nil

@@ -27,16 +27,16 @@ func TestRecordsWhoseColumnsWereRenamedHideNoRow(t *testing.T) {
 			t.Errorf("%s selects %v, want row %d", condition, got, id)
 		}
 	}
-	want(table.Before(outboxsql.Takeover{Rows: true, UpTo: map[string]string{"number": "2"}, At: time.Now()}), 1)
-	want(table.Before(outboxsql.Takeover{Rows: true, UpTo: map[string]string{"made": "2020-01-02"}, At: time.Now()}), 1)
+	want(outboxsql.Takeover{Rows: true, UpTo: map[string]string{"number": "2"}, At: time.Now()}.Condition(table), 1)
+	want(outboxsql.Takeover{Rows: true, UpTo: map[string]string{"made": "2020-01-02"}, At: time.Now()}.Condition(table), 1)
 
-	b, err := table.NewBoundary(t.Context(), conn)
+	b, err := outboxsql.NewBoundary(t.Context(), conn, table)
 	if err == nil {
 		b.Withheld = outboxsql.RowSet{XID: 1, Column: "number", UpTo: "2"}
-		b, err = table.Applicable(t.Context(), conn, b)
+		b, err = b.Applicable(t.Context(), conn, table)
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	want(table.Unproven(b), 2)
+	want(b.UnprovenRows(table), 2)
 }

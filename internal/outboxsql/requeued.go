@@ -24,10 +24,10 @@ func PreferIndexes(ctx context.Context, tx pgx.Tx) error {
 }
 
 // candidates selects the rows whose xmin the search for requeued rows has to read.
-func (t *Table) candidates(b Boundary) string {
-	where := t.bounded(b.Withheld)
+func (b Boundary) candidates(t *Table) string {
+	where := b.Withheld.bounded(t)
 	if t.MarkColumn() != "" {
-		where = And(where, t.Published.isPending(t.base(t.MarkColumn()), t.flagged()))
+		where = And(where, t.Published.isPending(t.types().base(t.MarkColumn()), t.flagged()))
 	}
 	return "SELECT t.xmin" + t.From() + " WHERE " + where
 }
@@ -35,12 +35,12 @@ func (t *Table) candidates(b Boundary) string {
 // RequeuedIndexes returns the statements that create the indexes which the search for requeued rows lacks. It calls PreferIndexes, asks
 // the planner, and reads no row. Each partition gets an index of its own, because one on their parent would block writers. It returns none if the
 // search is cheap without them.
-func (t *Table) RequeuedIndexes(ctx context.Context, tx pgx.Tx, b Boundary) ([]string, error) {
+func (b Boundary) RequeuedIndexes(ctx context.Context, tx pgx.Tx, t *Table) ([]string, error) {
 	if err := PreferIndexes(ctx, tx); err != nil {
 		return nil, err
 	}
 	var plan string
-	if err := tx.QueryRow(ctx, "EXPLAIN (VERBOSE, FORMAT JSON) "+t.candidates(b), pgx.QueryExecModeExec).Scan(&plan); err != nil {
+	if err := tx.QueryRow(ctx, "EXPLAIN (VERBOSE, FORMAT JSON) "+b.candidates(t), pgx.QueryExecModeExec).Scan(&plan); err != nil {
 		return nil, fmt.Errorf("plan the search for requeued rows of %s: %w", t.Name, err)
 	}
 
@@ -62,7 +62,7 @@ func (t *Table) RequeuedIndexes(ctx context.Context, tx pgx.Tx, b Boundary) ([]s
 	rows, _ := tx.Query(ctx, otherScans, plan, key) // ForEachRow returns the error
 	_, err := pgx.ForEachRow(rows, []any{&table, &cost}, func() error {
 		total += math.Mod(cost, disabledCost)
-		create = append(create, "CREATE INDEX CONCURRENTLY ON "+table+" ("+ident(key)+")"+t.indexWhere(t.markKind()))
+		create = append(create, "CREATE INDEX CONCURRENTLY ON "+table+" ("+ident(key)+")"+pendingIndexOf(t.Spec).where(t.markKind()))
 		return nil
 	})
 	if err != nil || total <= cheapPlan {
@@ -73,8 +73,8 @@ func (t *Table) RequeuedIndexes(ctx context.Context, tx pgx.Tx, b Boundary) ([]s
 
 // HasFewCandidates reports whether an index leaves the search for requeued rows little to read. It does not if many rows were pending at
 // the takeover, and have stayed so. Call it after RequeuedIndexes has returned none.
-func (t *Table) HasFewCandidates(ctx context.Context, tx pgx.Tx, b Boundary) (few bool, err error) {
-	query := fmt.Sprint("SELECT count(*) <= ", mostCandidates, " FROM (", t.candidates(b), " LIMIT ", mostCandidates+1, ") AS candidate")
+func (b Boundary) HasFewCandidates(ctx context.Context, tx pgx.Tx, t *Table) (few bool, err error) {
+	query := fmt.Sprint("SELECT count(*) <= ", mostCandidates, " FROM (", b.candidates(t), " LIMIT ", mostCandidates+1, ") AS candidate")
 	err = tx.QueryRow(ctx, query, pgx.QueryExecModeExec).Scan(&few)
 	return few, err
 }

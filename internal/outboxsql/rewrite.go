@@ -18,40 +18,40 @@ type files struct {
 	before uint64
 }
 
-func (t *Table) readFiles(ctx context.Context, q Querier) (f files, err error) {
+func readFiles(ctx context.Context, q Querier, table string) (f files, err error) {
 	const rewritten = " FILTER (WHERE relfilenode <> t.oid)"
 	query := "SELECT coalesce(left(encode(sha256((string_agg(relfilenode::text, ' ' ORDER BY t.oid)" + rewritten + ")::bytea), 'hex'), 16), ''), " +
 		"coalesce(max(" + RowXID + ")" + rewritten + " + 1, 0) " +
 		"FROM pg_class t WHERE relkind = 'r' AND t.oid IN (" + pgcatalog.Parts("("+oidOfName+")") + ")"
-	if err := q.QueryRow(ctx, query, t.Name).Scan(&f.digest, &f.before); err != nil {
-		return f, fmt.Errorf("read the files of %s: %w", t.Name, err)
+	if err := q.QueryRow(ctx, query, table).Scan(&f.digest, &f.before); err != nil {
+		return f, fmt.Errorf("read the files of %s: %w", table, err)
 	}
 	return f, nil
 }
 
 // RequireCurrent returns an error if the table was rewritten or replaced after the snapshot of tx was taken. It then looks empty, or
 // changed. tx must have read the table, so that it holds a lock.
-func (t *Table) RequireCurrent(ctx context.Context, tx pgx.Tx) error {
-	return t.requireSameFiles(ctx, tx, "true")
+func RequireCurrent(ctx context.Context, tx pgx.Tx, table string) error {
+	return requireSameFiles(ctx, tx, table, "true")
 }
 
 // requireNoHiddenRows is RequireCurrent, but allows new files that are empty. A newer snapshot would find no rows in them either.
-func (t *Table) requireNoHiddenRows(ctx context.Context, tx pgx.Tx) error {
-	return t.requireSameFiles(ctx, tx, "pg_relation_size(oid) > 0")
+func requireNoHiddenRows(ctx context.Context, tx pgx.Tx, table string) error {
+	return requireSameFiles(ctx, tx, table, "pg_relation_size(oid) > 0")
 }
 
 // requireSameFiles compares pg_class, which shows the snapshot, with functions that show the present. matters is a condition for the
 // table or partition that has a new file.
-func (t *Table) requireSameFiles(ctx context.Context, tx pgx.Tx, matters string) error {
+func requireSameFiles(ctx context.Context, tx pgx.Tx, table, matters string) error {
 	query := `SELECT to_regclass($2)::oid IS DISTINCT FROM (` + oidOfName + `) OR EXISTS (
 		SELECT FROM (` + pgcatalog.Parts("to_regclass($2)") + `) AS part
 		 WHERE (SELECT CASE WHEN relfilenode <> pg_relation_filenode(oid) THEN ` + matters + ` END FROM pg_class WHERE oid = part.id))`
 	var stale bool
-	if err := tx.QueryRow(ctx, query, t.Name, t.Quoted()).Scan(&stale); err != nil {
-		return fmt.Errorf("read the files of %s: %w", t.Name, err)
+	if err := tx.QueryRow(ctx, query, table, Quote(table)).Scan(&stale); err != nil {
+		return fmt.Errorf("read the files of %s: %w", table, err)
 	}
 	if stale {
-		return &RewrittenError{t.Name}
+		return &RewrittenError{table}
 	}
 	return nil
 }
@@ -67,11 +67,11 @@ func (e *RewrittenError) Unwrap() error {
 }
 
 // withRewrite sets b.RewrittenBefore.
-func (t *Table) withRewrite(ctx context.Context, q Querier, b Boundary) (Boundary, error) {
+func withRewrite(ctx context.Context, q Querier, table string, b Boundary) (Boundary, error) {
 	if b.Withheld.XID == 0 {
 		return b, nil
 	}
-	now, err := t.readFiles(ctx, q)
+	now, err := readFiles(ctx, q, table)
 	if now.digest != b.Withheld.Files && now.before > b.Withheld.XID {
 		b.RewrittenBefore = now.before
 	}

@@ -39,9 +39,9 @@ type Moment struct {
 }
 
 // after returns the condition for the rows that may have been committed after a moment.
-func (t *Table) after(m Moment) string {
+func (t Times) after(m Moment) string {
 	written := fmt.Sprint(RowXID, " >= ", m.XID)
-	if t.CreatedName() == "" {
+	if t.created == "" {
 		return written
 	}
 	created := "(" + t.Created(">", m.At) + ") IS NOT FALSE"
@@ -62,19 +62,19 @@ const RowXID = "(" + NextXID + " - ((" + NextXID + " - t.xmin::text::bigint) & 4
 // NextXID is the lowest transaction id above all that the statement can see. In the snapshot that a new slot exports, xmin can be above xmax.
 const NextXID = "(SELECT greatest(pg_snapshot_xmin(seen), pg_snapshot_xmax(seen))::text::bigint FROM pg_current_snapshot() AS seen)"
 
-// In returns the condition for the rows of a set. It may be NULL.
-func (t *Table) In(s RowSet) string {
+// Condition returns the condition for the rows of a set. It may be NULL.
+func (s RowSet) Condition(t *Table) string {
 	switch {
 	case s.All:
 		return "true"
 	case !s.After.At.IsZero():
 		whole := s
 		whole.After = Moment{}
-		return "(" + And(t.In(whole), t.after(s.After)) + ")"
+		return "(" + And(whole.Condition(t), t.Times().after(s.After)) + ")"
 	case s.XID == 0:
 		return t.listed(s.IDs)
 	}
-	return Or(t.listed(s.IDs), t.bounded(s), fmt.Sprint(RowXID, " < ", s.XID))
+	return Or(t.listed(s.IDs), s.bounded(t), fmt.Sprint(RowXID, " < ", s.XID))
 }
 
 // listed returns the condition for rows with one of some ids. The server hashes the result of a subquery; before PostgreSQL 14, it would
@@ -92,12 +92,12 @@ func (t *Table) HasID(ids []string) string {
 }
 
 // bounded returns the condition for the rows up to a set's bound. It can use an index.
-func (t *Table) bounded(s RowSet) string {
+func (s RowSet) bounded(t *Table) string {
 	switch {
 	case s.Column != "" && t.Has(s.Column):
 		return Column(s.Column) + " <= " + Literal(s.UpTo)
 	case !s.Until.IsZero() && t.CreatedName() != "":
-		return t.Created("<=", s.Until)
+		return t.Times().Created("<=", s.Until)
 	}
 	return "false"
 }
@@ -119,7 +119,7 @@ func OldRows(ctx context.Context, q Querier) (s RowSet, err error) {
 
 // ReadRowSet describes the rows that meet a condition, with at most this many ids. tx must have the settings AsReplicated. If all rows can be
 // listed, the set is exact, and its XID is 0. Otherwise it may include other rows too.
-func (t *Table) ReadRowSet(ctx context.Context, tx pgx.Tx, where string, most int) (RowSet, error) {
+func ReadRowSet(ctx context.Context, tx pgx.Tx, t *Table, where string, most int) (RowSet, error) {
 	var few RowSet
 	complete := true
 	sql := fmt.Sprint("SELECT left(", t.ID(), "::text, ", longestID+1, ")", t.From(), " WHERE ", And(where, t.ID()+" IS NOT NULL"), " LIMIT ", most+1)
@@ -137,7 +137,7 @@ func (t *Table) ReadRowSet(ctx context.Context, tx pgx.Tx, where string, most in
 	if err != nil {
 		return s, err
 	}
-	now, err := t.readFiles(ctx, tx)
+	now, err := readFiles(ctx, tx, t.Name)
 	if err != nil {
 		return s, err
 	}
@@ -146,7 +146,7 @@ func (t *Table) ReadRowSet(ctx context.Context, tx pgx.Tx, where string, most in
 	}
 
 	// One row that is dated far ahead would put all new rows below the bound. A day allows for a column in another time zone.
-	column, ordinary := t.CreatedName(), t.Created("<=", s.Until.Add(24*time.Hour))
+	column, ordinary := t.CreatedName(), t.Times().Created("<=", s.Until.Add(24*time.Hour))
 	if t.sequenced() {
 		column, ordinary = t.order.Columns[0], "true"
 	}
@@ -162,24 +162,24 @@ func (t *Table) ReadRowSet(ctx context.Context, tx pgx.Tx, where string, most in
 		return s, err
 	}
 
-	exceptions := "(" + t.bounded(s) + ") IS NOT TRUE"
+	exceptions := "(" + s.bounded(t) + ") IS NOT TRUE"
 	if !t.sequenced() { // an operator who requeues a failed row may also give it a new created_at
 		exceptions = Or(exceptions, t.Neither())
 	}
-	s.IDs, err = t.ids(ctx, tx, And(where, exceptions), most)
+	s.IDs, err = readIDs(ctx, tx, t, And(where, exceptions), most)
 	return s, err
 }
 
 // ReadNarrowSet is ReadRowSet, but leaves out the rows beyond the bound where that loses none.
-func (t *Table) ReadNarrowSet(ctx context.Context, tx pgx.Tx, where string, most int) (RowSet, error) {
-	s, err := t.ReadRowSet(ctx, tx, where, most)
+func ReadNarrowSet(ctx context.Context, tx pgx.Tx, t *Table, where string, most int) (RowSet, error) {
+	s, err := ReadRowSet(ctx, tx, t, where, most)
 	if err != nil || s.XID == 0 {
 		slices.Sort(s.IDs)
 		return s, err
 	}
 	narrow := RowSet{IDs: s.IDs, XID: 1, Column: s.Column, UpTo: s.UpTo} // no row has a lower xmin
 	var loses bool
-	err = tx.QueryRow(ctx, "SELECT EXISTS (SELECT"+t.From()+" WHERE "+And(where, t.In(narrow)+" IS NOT TRUE")+")", pgx.QueryExecModeExec).Scan(&loses)
+	err = tx.QueryRow(ctx, "SELECT EXISTS (SELECT"+t.From()+" WHERE "+And(where, narrow.Condition(t)+" IS NOT TRUE")+")", pgx.QueryExecModeExec).Scan(&loses)
 	if loses {
 		return s, err
 	}

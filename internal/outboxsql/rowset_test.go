@@ -31,7 +31,7 @@ func TestWhichRowsMayHaveBeenCommittedAfterAMoment(t *testing.T) {
 	moment := outboxsql.Moment{XID: testkit.Value[uint64](t, url, "SELECT pg_current_xact_id()::text::bigint"), At: time.Now()}
 	testkit.Exec(t, url, "INSERT INTO outbox VALUES ('long', '', now() - interval '1h'), ('updated', '', now() - interval '2 days')")
 	set := outboxsql.RowSet{IDs: []string{"before", "ahead", "long", "updated"}, After: moment}
-	if ids := testkit.Value[string](t, url, "SELECT string_agg(id, ' ' ORDER BY id)"+table.From()+" WHERE "+table.In(set)); ids != "ahead long" {
+	if ids := testkit.Value[string](t, url, "SELECT string_agg(id, ' ' ORDER BY id)"+table.From()+" WHERE "+set.Condition(table)); ids != "ahead long" {
 		t.Errorf("got %s", ids)
 	}
 }
@@ -53,15 +53,17 @@ func TestASetKeepsItsRowsThroughAnUpdate(t *testing.T) {
 		"dated far ahead":   {`"At" = now() + '1 year'`, `"N" = 2`, 2},
 		"failed, and dated": {`"State" = 'FAILED'`, `"At" = now()`, 2},
 	} {
-		for _, read := range []func(scene, context.Context, pgx.Tx, string, int) (outboxsql.RowSet, error){scene.ReadRowSet, scene.ReadNarrowSet} {
+		for _, read := range []func(context.Context, pgx.Tx, *outboxsql.Table, string, int) (outboxsql.RowSet, error){
+			outboxsql.ReadRowSet, outboxsql.ReadNarrowSet,
+		} {
 			must(t, with(dated, func(s scene) {
 				s.exec(`UPDATE "Out" SET "At" = to_timestamp(ascii("Id")); UPDATE "Out" SET ` + c.before + ` WHERE "Code" = 'y'`)
-				set, err := read(s, t.Context(), s.tx, "true", c.most)
+				set, err := read(t.Context(), s.tx, s.Table, "true", c.most)
 				must(t, err)
 
 				s.exec(`UPDATE "Out" SET ` + c.update + ` WHERE "Code" = 'y'; INSERT INTO "Out" ("Id", "Tx", "At") VALUES ('new', '1', now())`)
 				set.XID = min(set.XID, 1) // the rows of this open transaction have no xmin that can be compared
-				s.want("("+s.In(set)+") IS NOT TRUE /* "+name+" */", "new")
+				s.want("("+set.Condition(s.Table)+") IS NOT TRUE /* "+name+" */", "new")
 			}))
 		}
 	}

@@ -20,9 +20,9 @@ type Sample struct {
 	Newest bool
 }
 
-// Sample calls each with the mapped columns of the selected rows. A row is valid only during the call. Of one that is
+// ReadSample calls each with the mapped columns of the selected rows. A row is valid only during the call. Of one that is
 // large, which is above Spec.MaxRow, only the id is read.
-func (t *Table) Sample(ctx context.Context, tx pgx.Tx, s Sample, each func(r Row, large bool) error) error {
+func ReadSample(ctx context.Context, tx pgx.Tx, t *Table, s Sample, each func(r Row, large bool) error) error {
 	mapped := t.Binding.Mapped()
 	values := List(t.names(), func(name string) string {
 		switch {

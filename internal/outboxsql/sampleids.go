@@ -14,7 +14,7 @@ import (
 
 // SamplePending returns the ids of about most pending rows, with some of each partition. more means that it may have left rows out.
 // After an error, it returns those that it has read.
-func (t *Table) SamplePending(ctx context.Context, tx pgx.Tx, most int) (ids []string, more bool, err error) {
+func SamplePending(ctx context.Context, tx pgx.Tx, t *Table, most int) (ids []string, more bool, err error) {
 	rows, _ := tx.Query(ctx, "SELECT oid FROM pg_class WHERE relkind = 'r' AND oid IN ("+pgcatalog.Parts("("+oidOfName+")")+")", t.Name) // CollectRows returns its error
 	parts, err := pgx.CollectRows(rows, pgx.RowTo[uint32])
 	if err != nil {
@@ -48,7 +48,7 @@ func IDIn(b *event.Binding, row decoder.Tuple) []byte {
 
 // AbsentIDs returns those of some ids that no row has now. ids must not be empty. If one does not fit the type of the column, all are compared as
 // text, which reads the whole table. settings are as in Reading.
-func (t *Table) AbsentIDs(ctx context.Context, conn *pgx.Conn, ids []string, settings ...string) (map[string]bool, error) {
+func AbsentIDs(ctx context.Context, conn *pgx.Conn, t *Table, ids []string, settings ...string) (map[string]bool, error) {
 	absent := map[string]bool{}
 	for _, id := range ids {
 		absent[id] = true

@@ -15,7 +15,7 @@ type Settlement struct {
 	Examined Boundary
 	// Unsent accounts for the rows that the slot has not sent. Without it, nothing is settled.
 	Unsent bool
-	// Unproven accounts for the rows of Table.Unproven.
+	// Unproven accounts for the rows of Boundary.UnprovenRows.
 	Unproven bool
 	// Skipped accounts for the rows that a first start has left out.
 	Skipped bool
@@ -33,7 +33,7 @@ type Settlement struct {
 // Prepare reads what Apply needs. tx is the transaction in which the rows are examined. most is how many ids a RowSet may list.
 func (s *Settlement) Prepare(ctx context.Context, tx pgx.Tx, t *Table, most int) error {
 	b := s.Examined
-	old := []string{t.In(b.Withheld), t.In(b.AddedOutbox), t.In(b.Unproven)}
+	old := []string{b.Withheld.Condition(t), b.AddedOutbox.Condition(t), b.Unproven.Condition(t)}
 	for oid, part := range b.Parts {
 		if part.Unsent {
 			old = append(old, fmt.Sprint("t.tableoid = ", oid))
@@ -45,16 +45,16 @@ func (s *Settlement) Prepare(ctx context.Context, tx pgx.Tx, t *Table, most int)
 	now, err := OldRows(ctx, tx)
 	s.horizon = now.XID
 	if err == nil && t.Withholds() && Or(old...) != "false" {
-		s.withheld, err = t.ReadRowSet(ctx, tx, And(t.NotPending(), Or(old...)), most)
+		s.withheld, err = ReadRowSet(ctx, tx, t, And(t.NotPending(), Or(old...)), most)
 	}
 	s.stillUnproven = b.Unproven
 	if err == nil && b.RewrittenBefore > 0 { // the new withheld rows no longer show them
-		err = s.Narrow(ctx, tx, t, t.Unproven(b), most)
+		err = s.Narrow(ctx, tx, t, b.UnprovenRows(t), most)
 	}
 	if err != nil {
 		return err
 	}
-	return t.RequireCurrent(ctx, tx)
+	return RequireCurrent(ctx, tx, t.Name)
 }
 
 // Narrow lets only the rows that meet a condition stay unproven, because the others were found in the stream. It is called after Prepare.
@@ -62,10 +62,10 @@ func (s *Settlement) Narrow(ctx context.Context, tx pgx.Tx, t *Table, lacking st
 	if s.Examined.Unproven.All {
 		return nil
 	}
-	if s.stillUnproven, err = t.ReadNarrowSet(ctx, tx, lacking, most); err != nil {
+	if s.stillUnproven, err = ReadNarrowSet(ctx, tx, t, lacking, most); err != nil {
 		return err
 	}
-	return t.RequireCurrent(ctx, tx)
+	return RequireCurrent(ctx, tx, t.Name)
 }
 
 // WithRequeued returns b with the ids of rows that were seen to be requeued, so that no later rewrite hides them. It adds none if the list would

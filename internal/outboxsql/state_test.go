@@ -26,7 +26,7 @@ func TestNullCanBePendingAndIsIndexed(t *testing.T) {
 			s := delayedSpec("")
 			s.Published = outboxsql.PublishedColumn{Column: "status", Pending: c.pending, Done: "1"}
 			opened := openDelayed(t, conn, s)
-			if err := outboxsql.Reading(t.Context(), conn, func(tx pgx.Tx) error { return opened.CheckConstraints(t.Context(), tx) }); err != nil {
+			if err := outboxsql.Reading(t.Context(), conn, func(tx pgx.Tx) error { return outboxsql.CheckConstraints(t.Context(), tx, opened) }); err != nil {
 				t.Error(err)
 			}
 			ids := func(where string) string {
@@ -36,7 +36,7 @@ func TestNullCanBePendingAndIsIndexed(t *testing.T) {
 				t.Errorf("%s %q: rows %s, want %s", typ, c.pending, got, c.want)
 			}
 			for _, want := range []bool{false, true} {
-				if a, err := opened.Access(t.Context(), conn, "id"); err != nil || a.Indexed != want {
+				if a, err := outboxsql.ReadAccess(t.Context(), conn, opened, "id"); err != nil || a.Indexed != want {
 					t.Errorf("%s %q: indexed is %t, want %t: %v", typ, c.pending, a.Indexed, want, err)
 				}
 				testkit.Exec(t, url, "DO $block$ "+s.IndexBlock()+" $block$")

@@ -14,7 +14,7 @@ import (
 type Surveyed struct {
 	// Database and Table are OIDs.
 	Database, Table uint32
-	// MayRead is the result of Table.MayRead.
+	// MayRead is the result of the function MayRead.
 	MayRead bool
 	// HasParts means that it has partitions, or that other tables inherit from it. Without any, it has no Attachments.
 	HasParts bool
@@ -64,6 +64,6 @@ func FullIndexesOfAll(ctx context.Context, q Querier, tables []string) (map[stri
 }
 
 // BytesQuery returns a query for Activity.Bytes. It waits for a lock on the table, so one statement must not ask that of several.
-func (t *Table) BytesQuery() string {
-	return "SELECT " + bytesSQL + " FROM (" + pgcatalog.Parts(Literal(t.Quoted())+"::regclass") + ") AS part"
+func BytesQuery(table string) string {
+	return "SELECT " + bytesSQL + " FROM (" + pgcatalog.Parts(Literal(Quote(table))+"::regclass") + ") AS part"
 }

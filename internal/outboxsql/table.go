@@ -37,7 +37,8 @@ type Spec struct {
 // Quoted returns the table's name, quoted for SQL.
 func (s Spec) Quoted() string { return Quote(s.Name) }
 
-// Table is a Spec with the columns that the table has.
+// Table is a Spec with the columns that the table has. Its methods build expressions and conditions. A record, such as a Boundary or a
+// Takeover, builds those for its own rows, and a read or a check is a function.
 type Table struct {
 	Spec
 	Binding *event.Binding
@@ -63,13 +64,13 @@ func Describe(s Spec, columns []event.Column) (*Table, error) {
 		return nil, err
 	}
 	t := &Table{Spec: s, Binding: binding}
-	if err := t.checkDue(); err != nil {
+	if err := checkDue(t); err != nil {
 		return nil, ofKey("due", err)
 	}
 	if err := t.require("order_by", s.OrderBy...); err != nil {
 		return nil, ofKey("order_by", err)
 	}
-	if err := t.checkMark(); err != nil {
+	if err := checkMark(t); err != nil {
 		return nil, ofKey("published", err)
 	}
 	t.order = t.chooseOrder()
@@ -98,13 +99,7 @@ func (t *Table) require(key string, columns ...string) error {
 func (t *Table) Has(column string) bool { return t.TypeOf(column) != 0 }
 
 // TypeOf returns the OID of a column's type, or 0 if there is no such column.
-func (t *Table) TypeOf(column string) uint32 {
-	columns := t.Binding.Columns()
-	if i := slices.IndexFunc(columns, func(c event.Column) bool { return c.Name == column }); i >= 0 {
-		return columns[i].TypeOID
-	}
-	return 0
-}
+func (t *Table) TypeOf(column string) uint32 { return t.types().of(column) }
 
 // IsInteger reports whether a column has one of the integer types.
 func IsInteger(c event.Column) bool { return isInteger(c.TypeOID) }
@@ -131,7 +126,9 @@ func (t *Table) ID() string { return Column(t.IDName()) }
 func (t *Table) Key() string { return t.ID() + ", " + Column(t.CreatedName()) }
 
 // From returns the table with its alias, after the word FROM and a leading space.
-func (s Spec) From() string { return " FROM " + s.Quoted() + " AS t" }
+func (s Spec) From() string { return fromTable(s.Name) }
+
+func fromTable(table string) string { return " FROM " + Quote(table) + " AS t" }
 
 // Quote returns schema.table, quoted for SQL.
 func Quote(table string) string { return pgquote.Table(table) }

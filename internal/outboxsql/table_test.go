@@ -153,8 +153,8 @@ func TestTimesAndListsOfColumnsAreCompared(t *testing.T) {
 	with := scenes(t)
 	for _, created := range []string{"Millis", "Local"} {
 		must(t, with(func(s *outboxsql.Spec) { s.Columns.CreatedAt, s.OrderBy = created, []string{"Tx", "Id"} }, func(s scene) {
-			s.want(s.Created("<", time.Unix(2, 0)), "A")
-			s.want(s.CreatedAt()+" = to_timestamp(2)", "B")
+			s.want(s.Times().Created("<", time.Unix(2, 0)), "A")
+			s.want(s.Times().CreatedAt()+" = to_timestamp(2)", "B")
 			order, _ := s.Order()
 			s.want(order.Compare("<=", []string{"10", "A"}), "aA")
 			if order.Doubt() == "" {
@@ -179,7 +179,7 @@ func TestBothWaysToCreateTheIndexServePolling(t *testing.T) {
 }
 
 func checkBothWaysToIndex(s scene) {
-	access, err := s.Access(s.t.Context(), s.tx, "Id")
+	access, err := outboxsql.ReadAccess(s.t.Context(), s.tx, s.Table, "Id")
 	must(s.t, err)
 	if access.Indexed {
 		s.t.Errorf("%s: the index is found before it is created", access.CreateIndex[0])
@@ -193,12 +193,12 @@ func checkBothWaysToIndex(s scene) {
 func (s scene) wantPollingIndex(create string) {
 	s.t.Helper()
 	s.exec("SAVEPOINT s; SET LOCAL enable_sort = off; " + create)
-	if access, err := s.Access(s.t.Context(), s.tx, "Id"); err != nil || !access.Indexed {
+	if access, err := outboxsql.ReadAccess(s.t.Context(), s.tx, s.Table, "Id"); err != nil || !access.Indexed {
 		s.t.Errorf("%s: the index is not found: %v", create, err)
 	}
 
 	order, _ := s.Order()
-	plan := s.column("EXPLAIN SELECT" + s.From() + " WHERE " + s.Unpublished() + " AND " + s.Partition() + " = 0 ORDER BY " + order.SQL())
+	plan := s.column("EXPLAIN SELECT" + s.From() + " WHERE " + s.Unpublished() + " AND " + s.Aggregate().Partition() + " = 0 ORDER BY " + order.SQL())
 	if strings.Contains(plan, "Sort") {
 		s.t.Errorf("%s: polling still sorts: %s", create, plan)
 	}
@@ -300,12 +300,12 @@ func TestABoundaryNeedsItsDatabaseItsIDAndEachOfItsBounds(t *testing.T) {
 			"an added row":   func(b *outboxsql.Boundary) { b.AddedOutbox.Column = "renamed" },
 			"a doubtful row": func(b *outboxsql.Boundary) { b.Unproven.Column = "renamed" },
 		} {
-			stored, err := s.NewBoundary(t.Context(), s.tx)
+			stored, err := outboxsql.NewBoundary(t.Context(), s.tx, s.Table)
 			must(t, err)
 			stored.Missing.IDs = []string{"A"}
 			change(&stored)
 
-			got, err := s.Applicable(t.Context(), s.tx, stored)
+			got, err := stored.Applicable(t.Context(), s.tx, s.Table)
 			if err != nil || got.Unproven.All == (name == "nothing") || got.Missing.IsZero() {
 				t.Errorf("after a change of %s: %+v, %v", name, got, err)
 			}

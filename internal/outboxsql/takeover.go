@@ -56,9 +56,9 @@ type Beginning struct {
 	At time.Time
 }
 
-// precedes returns the condition for the rows before a beginning. If the rows of its events are deleted, its time decides. At a first start, all
+// earlierRows returns the condition for the rows before a beginning. If the rows of its events are deleted, its time decides. At a first start, all
 // rows are before it. If no column shows the order, none is.
-func (t *Table) precedes(b Beginning) string {
+func (b Beginning) earlierRows(t *Table) string {
 	if b.At.IsZero() {
 		return "true"
 	}
@@ -66,11 +66,11 @@ func (t *Table) precedes(b Beginning) string {
 	byTime := "false"
 	if t.CreatedName() != "" {
 		keys = []string{Column(t.CreatedName())}
-		byTime = t.Created("<", b.At)
+		byTime = t.Times().Created("<", b.At)
 	}
 	if !t.order.guessed && !t.order.ByVersion && len(t.leading()) > 0 {
 		column := t.leading()[0]
-		keys = append(keys, t.ordered(column, "t."+t.sortKey(column)))
+		keys = append(keys, t.types().ordered(column, "t."+t.types().sortKey(column)))
 		if t.GrowthOf(column).Grows() { // otherwise it only orders rows of the same time
 			slices.Reverse(keys)
 		}
@@ -84,13 +84,13 @@ func (t *Table) precedes(b Beginning) string {
 }
 
 // ReadTakeover describes the rows before a beginning that are not pending now. tx must have the settings AsReplicated.
-func (t *Table) ReadTakeover(ctx context.Context, tx pgx.Tx, began Beginning) (Takeover, error) {
+func ReadTakeover(ctx context.Context, tx pgx.Tx, t *Table, began Beginning) (Takeover, error) {
 	k := Takeover{UpTo: map[string]string{}}
 	columns := []string{t.CreatedName()}
 	if !t.order.guessed {
 		columns = append(append(columns, t.Due), t.leading()...)
 	}
-	from := t.From() + " WHERE " + And(t.Settled(), t.precedes(began))
+	from := t.From() + " WHERE " + And(t.Settled(), began.earlierRows(t))
 	if err := tx.QueryRow(ctx, "SELECT EXISTS (SELECT"+from+")").Scan(&k.Rows); err != nil || !k.Rows {
 		return k, err
 	}
@@ -98,7 +98,7 @@ func (t *Table) ReadTakeover(ctx context.Context, tx pgx.Tx, began Beginning) (T
 		if name == "" {
 			continue
 		}
-		sql := "SELECT t." + t.sortKey(name) + from + " AND " + Column(name) + " IS NOT NULL ORDER BY 1 DESC LIMIT 1"
+		sql := "SELECT t." + t.types().sortKey(name) + from + " AND " + Column(name) + " IS NOT NULL ORDER BY 1 DESC LIMIT 1"
 		err := Rows(ctx, tx, sql, nil, func(row decoder.Tuple) error {
 			k.UpTo[name] = string(row[0].Data)
 			return nil
@@ -108,14 +108,14 @@ func (t *Table) ReadTakeover(ctx context.Context, tx pgx.Tx, began Beginning) (T
 		}
 	}
 	var err error
-	if k.Pending, err = t.ids(ctx, tx, And(t.Unpublished(), t.upTo(k)), maxPending); err == nil && t.Published.Done != "" {
-		k.Others, err = t.ids(ctx, tx, And(t.Settled(), "("+t.Done()+") IS NOT TRUE"), maxOthers)
+	if k.Pending, err = readIDs(ctx, tx, t, And(t.Unpublished(), k.upTo(t)), maxPending); err == nil && t.Published.Done != "" {
+		k.Others, err = readIDs(ctx, tx, t, And(t.Settled(), "("+t.Done()+") IS NOT TRUE"), maxOthers)
 	}
 	return k, err
 }
 
-// ids returns the ids of some rows that meet a condition. It leaves out long ones.
-func (t *Table) ids(ctx context.Context, tx pgx.Tx, where string, most int) (ids []string, err error) {
+// readIDs returns the ids of some rows that meet a condition. It leaves out long ones.
+func readIDs(ctx context.Context, tx pgx.Tx, t *Table, where string, most int) (ids []string, err error) {
 	id := t.ID() + "::text"
 	sql := "SELECT " + id + t.From() + " WHERE " + And(where, "octet_length("+id+") <= "+strconv.Itoa(longestID)) + " LIMIT " + strconv.Itoa(most)
 	err = Rows(ctx, tx, sql, nil, func(row decoder.Tuple) error {
@@ -126,23 +126,23 @@ func (t *Table) ids(ctx context.Context, tx pgx.Tx, where string, most int) (ids
 }
 
 // upTo returns the condition for the rows that exceed none of the values in k.UpTo. A NULL exceeds nothing.
-func (t *Table) upTo(k Takeover) string {
+func (k Takeover) upTo(t *Table) string {
 	var terms []string
 	for _, name := range slices.Sorted(maps.Keys(k.UpTo)) {
 		if t.Has(name) {
-			column, bound := t.orderedSides(name, "t."+t.sortKey(name), k.UpTo[name])
+			column, bound := t.types().orderedSides(name, "t."+t.types().sortKey(name), k.UpTo[name])
 			terms = append(terms, "("+column+" > "+bound+") IS NOT TRUE")
 		}
 	}
 	if len(terms) == 0 && len(k.UpTo) > 0 {
-		return t.upToRenamed(k)
+		return k.upToRenamed(t)
 	}
 	return And(terms...)
 }
 
 // upToRenamed returns the condition for the rows up to k.UpTo, if all columns that it names were renamed. The form of a value, number or
 // time, then shows its column. Without a bound, every later row would count as another relay's.
-func (t *Table) upToRenamed(k Takeover) string {
+func (k Takeover) upToRenamed(t *Table) string {
 	byNumber, byTime := "true", "true"
 	for _, value := range slices.Sorted(maps.Values(k.UpTo)) { // of two times, the later one stays
 		_, noNumber := strconv.ParseInt(value, 10, 64)
@@ -159,24 +159,24 @@ func (t *Table) upToRenamed(k Takeover) string {
 	case byNumber != "true":
 		return byNumber
 	case byTime == "true" && t.CreatedName() != "":
-		return "(" + t.Created(">", k.At) + ") IS NOT TRUE"
+		return "(" + t.Times().Created(">", k.At) + ") IS NOT TRUE"
 	}
 	return byTime
 }
 
-// Before returns the condition for the rows that k describes.
-func (t *Table) Before(k Takeover) string {
+// Condition returns the condition for the rows that k describes.
+func (k Takeover) Condition(t *Table) string {
 	if a := k.Absence; a != nil {
 		k.Absence = nil
 		done := a.Done
 		done.At = k.At
-		return Or(t.Before(k), And(t.Before(done), t.after(a.Left)))
+		return Or(k.Condition(t), And(done.Condition(t), t.Times().after(a.Left)))
 	}
 	if !k.Rows {
 		return "false"
 	}
 	isNot := func(ids []string) string { return t.ID() + "::text <> ALL (ARRAY[" + List(ids, Literal) + "]::text[])" }
-	before := And(t.Settled(), t.upTo(k), isNot(k.Pending))
+	before := And(t.Settled(), k.upTo(t), isNot(k.Pending))
 	if t.Marks && len(k.Others) > 0 { // if such a row is done now, polling has published it
 		before = And(before, "(("+t.Done()+") IS NOT TRUE OR "+isNot(k.Others)+")")
 	}
@@ -191,17 +191,17 @@ func (t Takeover) Has(ctx context.Context, conn *pgx.Conn, s Spec, id []byte) (b
 		return false, nil
 	}
 	later, err := readOne(ctx, conn, s, "", []any{string(id)}, func(table *Table) string {
-		return " WHERE " + And(table.IDIs("$1"), table.Ours(), "("+table.Before(t)+") IS NOT TRUE")
+		return " WHERE " + And(table.IDIs("$1"), table.Ours(), "("+t.Condition(table)+") IS NOT TRUE")
 	})
 	return err == nil && later.Values == nil, err
 }
 
 // PendingSince returns the condition for the pending rows that may not have been pending at a takeover.
-func (t *Table) PendingSince(k Takeover) string {
+func (k Takeover) PendingSince(t *Table) string {
 	if !k.Rows {
 		return "false"
 	}
-	return And(t.Unpublished(), Or(t.upTo(k), t.listed(k.Others)), "NOT "+Or(t.listed(k.Pending)))
+	return And(t.Unpublished(), Or(k.upTo(t), t.listed(k.Others)), "NOT "+Or(t.listed(k.Pending)))
 }
 
 // MadeByMigrate reports whether tidegate migrate has created the table. A migration leaves an existing table of the same name as it is, so

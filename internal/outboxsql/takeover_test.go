@@ -25,7 +25,7 @@ func TestRowThatPollingHasPublishedAfterAFailureIsNotDoneBefore(t *testing.T) {
 	var k outboxsql.Takeover
 	if err == nil {
 		err = outboxsql.Reading(t.Context(), conn, func(tx pgx.Tx) (err error) {
-			k, err = opened.ReadTakeover(t.Context(), tx, outboxsql.Beginning{})
+			k, err = outboxsql.ReadTakeover(t.Context(), tx, opened, outboxsql.Beginning{})
 			return err
 		})
 	}
@@ -33,7 +33,7 @@ func TestRowThatPollingHasPublishedAfterAFailureIsNotDoneBefore(t *testing.T) {
 		t.Fatal(err)
 	}
 	testkit.Exec(t, url, "UPDATE outbox SET status = 'sent' WHERE id IN (2, 4)")
-	if ids := testkit.Value[string](t, url, "SELECT string_agg(id::text, ' ' ORDER BY id)"+opened.From()+" WHERE "+opened.Before(k)); ids != "1 3 5" {
+	if ids := testkit.Value[string](t, url, "SELECT string_agg(id::text, ' ' ORDER BY id)"+opened.From()+" WHERE "+k.Condition(opened)); ids != "1 3 5" {
 		t.Errorf("rows %s count as done before", ids)
 	}
 }
@@ -47,7 +47,7 @@ func TestOnlyRowsBeforeTheFirstEventAreAnotherRelays(t *testing.T) {
 	opened := openDelayed(t, conn, delayedSpec(""))
 	var k outboxsql.Takeover
 	must(t, outboxsql.Reading(t.Context(), conn, func(tx pgx.Tx) (err error) {
-		k, err = opened.ReadTakeover(t.Context(), tx, outboxsql.Beginning{IDs: []string{"4", "3"}, At: time.Now()})
+		k, err = outboxsql.ReadTakeover(t.Context(), tx, opened, outboxsql.Beginning{IDs: []string{"4", "3"}, At: time.Now()})
 		return err
 	}))
 
@@ -64,7 +64,7 @@ func TestOnlyRowsBeforeTheFirstEventAreAnotherRelays(t *testing.T) {
 	}
 
 	testkit.Exec(t, url, "UPDATE outbox SET published_at = NULL")
-	if ids := testkit.Column[int](t, url, "SELECT id"+opened.From()+" WHERE "+opened.PendingSince(k)); !slices.Equal(ids, []int{2}) {
+	if ids := testkit.Column[int](t, url, "SELECT id"+opened.From()+" WHERE "+k.PendingSince(opened)); !slices.Equal(ids, []int{2}) {
 		t.Errorf("rows %v count as requeued", ids)
 	}
 }

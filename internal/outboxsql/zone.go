@@ -38,7 +38,7 @@ func AtZone(zone string) string {
 func (s Spec) inZone() string { return AtZone(s.TimeZone) }
 
 // checkZone refuses a configured zone that the server does not know.
-func (t *Table) checkZone(ctx context.Context, q Querier) error {
+func checkZone(ctx context.Context, q Querier, t *Table) error {
 	if t.TimeZone == "" {
 		return nil
 	}

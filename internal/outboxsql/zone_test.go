@@ -108,7 +108,7 @@ func TestAStoredSetKeepsItsRowsInEveryZone(t *testing.T) {
 			var set outboxsql.RowSet
 			must(t, json.Unmarshal([]byte(stored), &set))
 			var got string
-			must(t, conn.QueryRow(t.Context(), "SELECT concat(string_agg(id::text, '' ORDER BY id))"+table.From()+" WHERE "+table.In(set)).Scan(&got))
+			must(t, conn.QueryRow(t.Context(), "SELECT concat(string_agg(id::text, '' ORDER BY id))"+table.From()+" WHERE "+set.Condition(table)).Scan(&got))
 			if got != want {
 				t.Errorf("%s: %s has the rows %q, want %s", zone, stored, got, want)
 			}

@@ -56,8 +56,8 @@ func (p *countPlan) onlyPending() bool { return p.index.Where != "" }
 func (p *countPlan) query(catalogXmin, snapshot string) string {
 	t := p.table
 	at := "NULL::timestamptz"
-	if !t.CreatedWithoutZone() { // a wrong zone would raise an alarm
-		at = t.CreatedAt()
+	if !t.Times().CreatedWithoutZone() { // a wrong zone would raise an alarm
+		at = t.Times().CreatedAt()
 	}
 	from, atLeast := t.From(), math.MaxInt32
 	if column := outboxsql.Column(p.index.Column); p.index.Column != "" {
@@ -77,7 +77,7 @@ func planCounts(ctx context.Context, tables *asker, outboxes []outboxsql.Spec) (
 	unindexed := slices.DeleteFunc(slices.Clone(plans), func(p *countPlan) bool { return p.obstacle != nil || p.index.Column != "" })
 	var queries []string
 	for _, p := range unindexed {
-		queries = append(queries, fmt.Sprint("SELECT (", p.table.BytesQuery(), ") <= ", outboxsql.SmallTable))
+		queries = append(queries, fmt.Sprint("SELECT (", outboxsql.BytesQuery(p.table.Name), ") <= ", outboxsql.SmallTable))
 	}
 	areSmall, err := tables.askEach(ctx, queries)
 	if err != nil {
@@ -137,12 +137,12 @@ func (p *countPlan) choosePartialIndex(ctx context.Context, tables *asker) error
 	defer cancel()
 	t := p.table
 	return outboxsql.Reading(ctx, tables.conn, func(tx pgx.Tx) error {
-		indexes, err := t.IndexesOfNewRows(ctx, tx, t.Growing())
+		indexes, err := outboxsql.IndexesOfNewRows(ctx, tx, t, t.Growing())
 		index, found := indexes.Ordering(t.Growing()...)
 		if p.index = index; err != nil || found {
 			return err
 		}
-		size, err := t.Activity(ctx, tx)
+		size, err := outboxsql.ReadActivity(ctx, tx, t.Name)
 		return cmp.Or(err, offerIndex(t, size.Partitioned))
 	}, tables.settings()...)
 }

@@ -153,7 +153,7 @@ func (s *system) configuredTable() *outboxsql.Table {
 // outOfOrder lets rivals write, starts the bridge, and returns how many events it stores before an earlier one.
 func (s *system) outOfOrder(t *outboxsql.Table) (n int) {
 	s.Helper()
-	before := s.count(t.Quoted()+" AS t", outboxsql.And(t.Unpublished(), t.IsDue()))
+	before := s.count(t.Quoted()+" AS t", outboxsql.And(t.Unpublished(), t.Times().IsDue()))
 	ids := s.rivals().write(s.insertInto(t))
 	s.grant()
 	bridge := testkit.Binary(s).Start(s, s.call("run"))

@@ -172,7 +172,7 @@ func (l *lived) write(rows int, old bool) {
 
 // aggregate returns the column that is the aggregate's id, or "".
 func (l *lived) aggregate() string {
-	if !l.table.Partitioned() {
+	if !l.table.Aggregate().Partitioned() {
 		return ""
 	}
 	return cmp.Or(l.table.Binding.Field("feature_id").Column, l.table.Binding.Field("aggregate_id").Column)

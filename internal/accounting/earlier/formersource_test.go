@@ -166,7 +166,7 @@ func TestOnlyADistinctiveKeyShowsAFormerSource(t *testing.T) {
 	t.Parallel()
 	s := newScene(t, "wal")
 	keyOf := func(id string) string {
-		keys, err := s.tableB().KeysOf(t.Context(), s.sql, []string{id})
+		keys, err := outboxsql.KeysOf(t.Context(), s.sql, s.tableB(), []string{id})
 		s.must(err)
 		return keys[0]
 	}

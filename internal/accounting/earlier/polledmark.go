@@ -61,7 +61,7 @@ func wouldRepublish(ctx context.Context, sql *pgx.Conn, t *outboxsql.Table, mark
 	if err != nil {
 		return false, err
 	}
-	if may, err := former.MayRead(ctx, sql); !may || err != nil {
+	if may, err := outboxsql.MayRead(ctx, sql, former.Name); !may || err != nil {
 		return false, err
 	}
 	err = outboxsql.Reading(ctx, sql, pgsession.Within(ctx, 10*time.Second, func(tx pgx.Tx) error {

@@ -18,7 +18,7 @@ func (c nameCheck) hasRowOf(ctx context.Context, events []trace) (bool, error) {
 	if len(tried) == 0 {
 		return false, nil
 	}
-	if may, err := c.table.MayRead(ctx, c.sql); !may || err != nil {
+	if may, err := outboxsql.MayRead(ctx, c.sql, c.table.Name); !may || err != nil {
 		return false, err
 	}
 	for _, e := range tried {
@@ -64,11 +64,11 @@ func absentKeys(ctx context.Context, sql *pgx.Conn, t *outboxsql.Table, byName m
 	if len(ids) == 0 {
 		return nil, nil
 	}
-	if may, err := t.MayRead(ctx, sql); !may || err != nil {
+	if may, err := outboxsql.MayRead(ctx, sql, t.Name); !may || err != nil {
 		return absent, err // hasRowOf finds no row without SELECT either, so the result is the same
 	}
 
-	present, err := t.KeysOf(ctx, sql, ids)
+	present, err := outboxsql.KeysOf(ctx, sql, t, ids)
 	if outboxsql.NotOfType(err) {
 		return nil, nil
 	}

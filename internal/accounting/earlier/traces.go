@@ -156,7 +156,7 @@ func (s Search) nameOf(o *source.Outbox) publishedName {
 
 // anyRow reports whether the table has a row that meets an SQL condition. It returns false if the role may not read the table.
 func anyRow(ctx context.Context, sql *pgx.Conn, t *outboxsql.Table, where string) (exists bool, err error) {
-	if may, err := t.MayRead(ctx, sql); !may || err != nil {
+	if may, err := outboxsql.MayRead(ctx, sql, t.Name); !may || err != nil {
 		return false, err
 	}
 	err = sql.QueryRow(ctx, "SELECT EXISTS (SELECT"+t.From()+" WHERE "+where+")").Scan(&exists)

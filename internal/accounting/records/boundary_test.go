@@ -80,7 +80,7 @@ func TestStepForADamagedBoundaryProvesNoRow(t *testing.T) {
 	if stored.Of == (outboxsql.Identity{}) {
 		t.Error("the boundary counts as absent, so it would be derived as after an upgrade")
 	}
-	if b, err := table.Applicable(t.Context(), s.sql, stored); !b.Unproven.All || err != nil {
+	if b, err := stored.Applicable(t.Context(), s.sql, table); !b.Unproven.All || err != nil {
 		t.Errorf("the boundary applies as %+v: %v", b, err)
 	}
 }

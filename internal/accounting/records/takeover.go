@@ -182,10 +182,10 @@ func (s Store) readTakeover(ctx context.Context, o *source.Outbox, began outboxs
 	if t == nil {
 		return nil, err
 	}
-	if may, err := t.MayRead(ctx, tx); s.source.Polls() && (err != nil || !may) { // the poller reports the missing privilege
+	if may, err := outboxsql.MayRead(ctx, tx, t.Name); s.source.Polls() && (err != nil || !may) { // the poller reports the missing privilege
 		return nil, err
 	}
-	k, err := t.ReadTakeover(ctx, tx, began)
+	k, err := outboxsql.ReadTakeover(ctx, tx, t, began)
 	switch {
 	case pgerr.Is(err, pgerr.InsufficientPrivilege): // no reason to fail the start: a slot publishes without SELECT on the table
 		s.source.Log.Warn("cannot read which rows are done already; tidegate verify --all may report them as missing", "table", o.Table.Name, "error", err)

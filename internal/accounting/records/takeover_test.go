@@ -20,7 +20,7 @@ func (s *scene) wantTakenOver(when string, want int) {
 	s.must(err)
 	table, err := s.outbox.Fitting(s.t.Context(), s.sql)
 	s.must(err)
-	if got := testkit.Value[int](s.t, s.url, "SELECT count(*)::int"+table.From()+" WHERE "+table.Before(k)); got != want || !k.Recorded {
+	if got := testkit.Value[int](s.t, s.url, "SELECT count(*)::int"+table.From()+" WHERE "+k.Condition(table)); got != want || !k.Recorded {
 		s.t.Errorf("%s: %d rows are another relay's (recorded: %t), want %d", when, got, k.Recorded, want)
 	}
 }

@@ -21,7 +21,7 @@ import (
 // partial, and bytes is the size of the table.
 func (o *outbox) chooseColumn(ctx context.Context, tx pgx.Tx, full outboxsql.Indexes, bytes int64) error {
 	t := o.table
-	finders, err := t.FindersWith(ctx, tx, full)
+	finders, err := outboxsql.FindersWith(ctx, tx, t, full)
 	if err != nil || len(finders) == 0 {
 		o.obstacle = records.VerifyNoColumn
 		return err
@@ -131,9 +131,9 @@ func (o *outbox) readHandover(ctx context.Context, tx pgx.Tx, v records.Verified
 	stillUsable := slices.ContainsFunc(o.usable, isFormer) && t.TypeOf(former.Column) == v.Scope.Type
 	if stillUsable && h.after != "" {
 		h.rest = inScope(v.Scope, outboxsql.And(
-			t.InRange(outboxsql.Range{Column: former.Column, After: v.After}),
+			outboxsql.Range{Column: former.Column, After: v.After}.Condition(t),
 			fmt.Sprint(outboxsql.RowXID, " >= ", v.Earlier.XID),
-			"("+t.InRange(outboxsql.Range{Column: o.scope.Column, After: h.after})+") IS NOT TRUE",
+			"("+outboxsql.Range{Column: o.scope.Column, After: h.after}.Condition(t)+") IS NOT TRUE",
 		))
 	}
 	o.handover = &h
@@ -157,14 +157,14 @@ func (o *outbox) readNewestOld(ctx context.Context, tx pgx.Tx, cut records.Cut) 
 		old = append(old, column+" = '0'")
 	}
 	if t.CreatedName() != "" { // an updated old row has a new transaction id, so its created_at counts too
-		old = append(old, t.Created("<", cut.At.Add(-o.clockError())))
+		old = append(old, t.Times().Created("<", cut.At.Add(-o.clockError())))
 	}
-	if t.CreatedName() == "" || t.CreatedWithoutZone() { // without a reliable time, all rows may be old ones that were updated
+	if t.CreatedName() == "" || t.Times().CreatedWithoutZone() { // without a reliable time, all rows may be old ones that were updated
 		value = o.highest
 	}
 	descending := o.usable[0].Descending()
 	newest := "SELECT " + column + " AS value, " + outboxsql.Or(old...) + " AS is_old, row_number() OVER (ORDER BY " + column + descending + " ROWS CURRENT ROW) AS n" +
-		t.From() + " WHERE " + inScope(o.scope, t.InRange(outboxsql.Range{Column: o.scope.Column, UpTo: o.highest})) + " ORDER BY 1" + descending
+		t.From() + " WHERE " + inScope(o.scope, outboxsql.Range{Column: o.scope.Column, UpTo: o.highest}.Condition(t)) + " ORDER BY 1" + descending
 	query := fmt.Sprint("SELECT value FROM (", newest, " LIMIT ", mostWalked, ") AS newest WHERE is_old OR n = ", mostWalked, " ORDER BY 1 DESC LIMIT 1")
 	err = outboxsql.Rows(ctx, tx, query, nil, func(row decoder.Tuple) error {
 		value = string(row[0].Data)
@@ -180,7 +180,7 @@ func (o *outbox) mayBeRenumbered() string {
 	case o.record.Columns.Zeros && !o.columns.Zeros: // the last rows with 0 were just numbered or deleted, so any row may be one of them
 		return "true"
 	case o.columns.Zeros && o.table.CreatedName() != "":
-		return o.table.Created("<", o.columns.NumberedSince.Add(-o.clockError()))
+		return o.table.Times().Created("<", o.columns.NumberedSince.Add(-o.clockError()))
 	}
 	return "false"
 }

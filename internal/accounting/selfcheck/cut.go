@@ -240,7 +240,7 @@ func (o *outbox) awaitColumn(v records.Verified) records.Verified {
 // cutTable reads the database's part of the cut: the time, the highest value of the chosen column, and the next transaction id. If no
 // column is usable, it sets o.obstacle, and still reads the rest for awaitColumn. full holds the table's indexes that are not partial.
 func (o *outbox) cutTable(ctx context.Context, tx pgx.Tx, full outboxsql.Indexes) error {
-	size, err := o.table.Activity(ctx, tx)
+	size, err := outboxsql.ReadActivity(ctx, tx, o.table.Name)
 	if err != nil {
 		return err
 	}
@@ -282,7 +282,7 @@ func (o *outbox) highestQuery() string {
 	case o.byClock():
 		where = column + " <= " + outboxsql.Literal(o.cut.At.UTC().Format(time.RFC3339Nano))
 	case o.scope.Column == t.CreatedName():
-		where = t.Created("<=", o.cut.At.Add(o.clockError()))
+		where = t.Times().Created("<=", o.cut.At.Add(o.clockError()))
 	}
 	return "SELECT " + column + t.From() + " WHERE " + inScope(o.scope, where) + " ORDER BY 1" + o.usable[0].Descending() + " LIMIT 1"
 }
@@ -290,7 +290,7 @@ func (o *outbox) highestQuery() string {
 // clockError returns by how much the created_at of a row may differ from the server's clock at its insert. It is a whole day if the
 // column has no time zone.
 func (o *outbox) clockError() time.Duration {
-	if o.table.CreatedWithoutZone() { // the application may be in another time zone
+	if o.table.Times().CreatedWithoutZone() { // the application may be in another time zone
 		return 24 * time.Hour
 	}
 	return tally.Ahead

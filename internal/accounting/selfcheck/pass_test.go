@@ -15,6 +15,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/accounting/selfcheck"
 	"github.com/tidegate-cdc/tidegate/internal/accounting/tally"
 	"github.com/tidegate-cdc/tidegate/internal/accounting/unsent"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
@@ -175,7 +176,7 @@ func TestANewRowWithoutAMessageIsNotAlwaysMissing(t *testing.T) {
 		ALTER TABLE outbox ATTACH PARTITION archive FOR VALUES IN ('archived');` + insertNew)
 	table, err := u.round.Source.Outboxes[0].Fitting(ctx, u.round.SQL)
 	u.must(err)
-	attached, err := table.Attachments(ctx, u.round.SQL)
+	attached, err := outboxsql.Attachments(ctx, u.round.SQL, table.Name)
 	u.must(err)
 	u.exec("COMMENT ON TABLE archive IS '" + attached[0].Token + "'")
 	u.wantPass("an operator has released a partition", 10, nil, "new")

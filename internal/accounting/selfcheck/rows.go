@@ -81,7 +81,7 @@ func (r *Round) readRows(ctx context.Context, o *outbox, most int) error {
 	// transaction. That id is 0 if the row must not be called missing: see rows.unmatched.
 	columns := fmt.Sprint("SELECT ", outboxsql.Column(o.scope.Column), ", ", t.ID(), ", ", t.Ours(),
 		", CASE WHEN ", outboxsql.Or(accounted, o.mayBeRenumbered()), " THEN 0 ELSE ", outboxsql.RowXID, " END", t.From())
-	query := fmt.Sprint(columns, " WHERE ", inScope(o.scope, t.InRange(o.rows.within)),
+	query := fmt.Sprint(columns, " WHERE ", inScope(o.scope, o.rows.within.Condition(t)),
 		" ORDER BY 1", o.usable[0].Ascending(), " FETCH FIRST ", most, " ROWS WITH TIES")
 
 	var key []byte
@@ -130,7 +130,7 @@ func (r *Round) accountedFor(ctx context.Context, o *outbox) (string, error) {
 	}
 	boundary.Missing = outboxsql.MissingRows{} // do not excuse rows by these ids: a new row may have taken one
 	terms := []string{rowstate.Of(o.table, rowstate.Records{Boundary: boundary}).Only(rowstate.NotSent).Any()}
-	attached, err := o.table.Attachments(ctx, r.SQL)
+	attached, err := outboxsql.Attachments(ctx, r.SQL, o.table.Name)
 	for _, a := range attached {
 		if a.Released {
 			terms = append(terms, fmt.Sprint("t.tableoid = ", a.OID))

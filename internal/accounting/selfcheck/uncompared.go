@@ -34,7 +34,7 @@ func (r *Round) countUncompared(o *outbox) int64 {
 	}
 	// If new rows are found by created_at, those that are dated in the future are left for a later round (see highestQuery). They must not
 	// count as missed now.
-	defersAhead := o.scope.Column == o.table.CreatedName() && !o.table.CreatedWithoutZone()
+	defersAhead := o.scope.Column == o.table.CreatedName() && !o.table.Times().CreatedWithoutZone()
 	return r.Tally.Shortfall(o.name, defersAhead)
 }
 

@@ -46,12 +46,12 @@ func (c *Counter) chooseAccess(ctx context.Context, sql *pgx.Conn, t *outboxsql.
 	}
 	chosen := scan
 	err := c.read(ctx, sql, func(tx pgx.Tx) error {
-		lacking, err := t.RequeuedIndexes(ctx, tx, b)
+		lacking, err := b.RequeuedIndexes(ctx, tx, t)
 		if err != nil || len(lacking) > 0 {
 			chosen = unindexed
 			return err
 		}
-		few, err := t.HasFewCandidates(ctx, tx, b)
+		few, err := b.HasFewCandidates(ctx, tx, t)
 		if few {
 			chosen = indexed
 		}
@@ -69,9 +69,9 @@ func (c *Counter) LackingIndexes(ctx context.Context, sql *pgx.Conn, conn *publi
 		return nil, err
 	}
 	err = c.read(ctx, sql, func(tx pgx.Tx) error {
-		activity, err := t.Activity(ctx, tx)
+		activity, err := outboxsql.ReadActivity(ctx, tx, t.Name)
 		if err == nil && activity.Bytes > outboxsql.SmallTable {
-			create, err = t.RequeuedIndexes(ctx, tx, b)
+			create, err = b.RequeuedIndexes(ctx, tx, t)
 		}
 		return err
 	})

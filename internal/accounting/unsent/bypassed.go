@@ -24,7 +24,7 @@ func (c *Counter) Boundary(ctx context.Context, sql *pgx.Conn, conn *publish.Con
 	if err != nil {
 		return b, err
 	}
-	if b, err = t.Applicable(ctx, sql, b); err != nil || b.Unproven.All {
+	if b, err = b.Applicable(ctx, sql, t); err != nil || b.Unproven.All {
 		return b, err
 	}
 	return c.withAttached(ctx, sql, conn, o, t, b)
@@ -38,7 +38,7 @@ func (r *round) readBoundary(ctx context.Context, o *source.Outbox, t *outboxsql
 		return b, err
 	}
 	surveyed := r.surveyed[t.Name]
-	b, err = t.ApplicableTo(ctx, r.sql, b, surveyed)
+	b, err = b.ApplicableTo(ctx, r.sql, t, surveyed)
 	if concernsParts := surveyed.HasParts || len(b.Parts) > 0; err != nil || b.Unproven.All || !concernsParts {
 		return b, err
 	}
@@ -48,7 +48,7 @@ func (r *round) readBoundary(ctx context.Context, o *source.Outbox, t *outboxsql
 // withAttached returns b with an entry for each partition that is attached to the table now. If b lacks one, or lists one that may
 // have unsent rows, it examines them: see updateParts. b must apply to the table.
 func (c *Counter) withAttached(ctx context.Context, sql *pgx.Conn, conn *publish.Conn, o *source.Outbox, t *outboxsql.Table, b outboxsql.Boundary) (outboxsql.Boundary, error) {
-	attached, err := t.Attachments(ctx, sql)
+	attached, err := outboxsql.Attachments(ctx, sql, t.Name)
 	if err != nil || listsAllAsSent(b, attached) {
 		return b, err
 	}
@@ -73,7 +73,7 @@ func (r *round) countBypassed(ctx context.Context, o *source.Outbox, t *outboxsq
 	c.Skipped = append(c.Skipped, skipped(t, b.Skipped)...)
 
 	losses := Losses{Source: c.Source, SQL: sql, NATS: conn, Outbox: o}
-	unproven := t.Unproven(b)
+	unproven := b.UnprovenRows(t)
 	// Searching the stream for unproven rows is costly. So only the active bridge does it, and only once for the same set of rows.
 	hasUnproven := unproven != "false" // unproven is an SQL condition, and "false" selects no row
 	searchUnproven := c.MayRecord && hasUnproven && unproven != last.searched
@@ -89,7 +89,7 @@ func (r *round) countBypassed(ctx context.Context, o *source.Outbox, t *outboxsq
 	}
 	var activity outboxsql.Activity
 	err = c.read(ctx, sql, func(tx pgx.Tx) (err error) {
-		activity, err = t.Activity(ctx, tx)
+		activity, err = outboxsql.ReadActivity(ctx, tx, t.Name)
 		return err
 	})
 	if err != nil {
@@ -157,7 +157,7 @@ func (e *examination) recount(ctx context.Context, activity outboxsql.Activity, 
 		case len(last.found) > 0:
 			return errors.Join(e.recordRequeued(ctx, lacking), e.dropFound(ctx, lacking))
 		case outdated || searchUnproven || !b.Missing.IsZero():
-			last.searched = t.Unproven(b)
+			last.searched = b.UnprovenRows(t)
 			e.settle(ctx, searchUnproven)
 		}
 		return nil

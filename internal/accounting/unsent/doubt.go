@@ -53,7 +53,7 @@ func (r *Recorder) doubtTable(ctx context.Context, o *source.Outbox, t *outboxsq
 	if err != nil {
 		return err
 	}
-	attached, err := t.Attachments(ctx, r.SQL)
+	attached, err := outboxsql.Attachments(ctx, r.SQL, t.Name)
 	if err != nil {
 		return err
 	}

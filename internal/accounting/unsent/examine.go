@@ -41,7 +41,7 @@ func (e *examination) compare(ctx context.Context, also func(pgx.Tx, *missing.Ke
 	err := e.read(ctx, e.sql, func(tx pgx.Tx) (err error) {
 		// A rewrite of the table may have changed the transaction ids of its rows, by which the boundary selects them. So check in this
 		// very snapshot that the boundary still applies.
-		if e.boundary, err = e.table.Applicable(ctx, tx, e.boundary); err != nil {
+		if e.boundary, err = e.boundary.Applicable(ctx, tx, e.table); err != nil {
 			return err
 		}
 		if e.access == indexed {
@@ -57,7 +57,7 @@ func (e *examination) compare(ctx context.Context, also func(pgx.Tx, *missing.Ke
 		if also != nil {
 			return also(tx, keys)
 		}
-		return e.table.RequireCurrent(ctx, tx)
+		return outboxsql.RequireCurrent(ctx, tx, e.table.Name)
 	})
 	stop()
 	if err != nil {
@@ -130,7 +130,7 @@ func (e *examination) settle(ctx context.Context, searchUnproven bool) {
 	prepare := func(tx pgx.Tx, keys *missing.Keys) error {
 		s.Examined = e.boundary
 		if searchUnproven {
-			if err := keys.Read(ctx, tx, t, t.Unproven(e.boundary), rowstate.Unproven); err != nil {
+			if err := keys.Read(ctx, tx, t, e.boundary.UnprovenRows(t), rowstate.Unproven); err != nil {
 				return err
 			}
 		}

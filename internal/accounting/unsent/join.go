@@ -146,7 +146,7 @@ func (r *Recorder) noteSkipped(ctx context.Context, t *outboxsql.Table, b *outbo
 // countSkipped counts the pending rows of a table, if the role may read it.
 // The result is zero if there are none, or if it may not. After a timeout it has More and no Rows.
 func (r *Recorder) countSkipped(ctx context.Context, t *outboxsql.Table) (none outboxsql.Skipped, err error) {
-	if may, err := t.MayRead(ctx, r.SQL); err != nil || !may {
+	if may, err := outboxsql.MayRead(ctx, r.SQL, t.Name); err != nil || !may {
 		return none, err
 	}
 	const most = 100_000
@@ -190,7 +190,7 @@ func (r *Recorder) update(ctx context.Context, o *source.Outbox, t *outboxsql.Ta
 	var stored outboxsql.Boundary
 	outdated := false
 	err = records.Of(r.Source, r.NATS).ChangeBoundary(ctx, o, func(now outboxsql.Boundary) outboxsql.Boundary {
-		stored, outdated = now, !t.Applies(now, b)
+		stored, outdated = now, !now.Applies(t, b)
 		if !outdated {
 			now.Selection = b.Selection
 		}
@@ -234,7 +234,7 @@ func (r *Recorder) Derive(ctx context.Context, o *source.Outbox, t *outboxsql.Ta
 	if stored.Of == b.Of { // it is still the same table, so what was known about its rows still holds
 		b.Parts = stored.Parts
 		b.BeforeStart = stored.BeforeStart
-		if t.HasBound(stored.AddedOutbox) {
+		if stored.AddedOutbox.HasBoundIn(t) {
 			b.AddedOutbox = stored.AddedOutbox
 		}
 	}
@@ -261,7 +261,7 @@ func (r *Recorder) unprovenByOldRecords(ctx context.Context, o *source.Outbox, t
 		return all, k, nil
 	}
 
-	attached, err := t.Attachments(ctx, r.SQL)
+	attached, err := outboxsql.Attachments(ctx, r.SQL, t.Name)
 	if err != nil {
 		return all, k, err
 	}
@@ -270,7 +270,7 @@ func (r *Recorder) unprovenByOldRecords(ctx context.Context, o *source.Outbox, t
 		return all, k, nil
 	}
 
-	b, err := t.NewBoundary(ctx, r.SQL)
+	b, err := outboxsql.NewBoundary(ctx, r.SQL, t)
 	if err != nil {
 		return all, k, err
 	}
@@ -285,7 +285,7 @@ func (r *Recorder) unprovenByOldRecords(ctx context.Context, o *source.Outbox, t
 	if !isOnlyTable && r.Source.Config.Slot.Snapshot != "skip" {
 		return all, k, nil
 	}
-	return t.PendingSince(k), k, nil
+	return k.PendingSince(t), k, nil
 }
 
 // read builds a new boundary for a table, and also returns the set of rows that meet the condition where. It stores nothing.
@@ -293,7 +293,7 @@ func (r *Recorder) unprovenByOldRecords(ctx context.Context, o *source.Outbox, t
 // The boundary lists the partitions that are attached now, none of them as unsent. With early, they are marked as not examined, so that
 // tidegate maintain examines them before it drops one. If the settings leave out any rows, Withheld holds those that are not pending now.
 func (r *Recorder) read(ctx context.Context, t *outboxsql.Table, where string, early bool) (b outboxsql.Boundary, rows outboxsql.RowSet, err error) {
-	if b, err = t.NewBoundary(ctx, r.SQL); err != nil {
+	if b, err = outboxsql.NewBoundary(ctx, r.SQL, t); err != nil {
 		return b, rows, err
 	}
 	attached, err := r.attachments(ctx, t)
@@ -317,14 +317,14 @@ func (r *Recorder) read(ctx context.Context, t *outboxsql.Table, where string, e
 // copy does not see a partition that was attached later, so the boundary must not list that as sent.
 func (r *Recorder) attachments(ctx context.Context, t *outboxsql.Table) ([]outboxsql.Attachment, error) {
 	if r.Snapshot == "" {
-		return t.Attachments(ctx, r.SQL)
+		return outboxsql.Attachments(ctx, r.SQL, t.Name)
 	}
 	tx, err := beginRead(ctx, r.SQL, r.Snapshot, describeFor)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = tx.Rollback(context.WithoutCancel(ctx)) }()
-	return t.Attachments(ctx, tx)
+	return outboxsql.Attachments(ctx, tx, t.Name)
 }
 
 // describeFor is the timeout of each statement with which a start reads the rows of an outbox. After it, the start assumes the worst,
@@ -342,7 +342,7 @@ func (r *Recorder) describe(ctx context.Context, t *outboxsql.Table, conditions 
 		return sets, nil
 	}
 
-	readable, err := t.MayRead(ctx, r.SQL)
+	readable, err := outboxsql.MayRead(ctx, r.SQL, t.Name)
 	if err != nil {
 		return sets, err
 	}
@@ -363,7 +363,7 @@ func (r *Recorder) describe(ctx context.Context, t *outboxsql.Table, conditions 
 			continue
 		}
 		if readable {
-			sets[i], err = t.ReadRowSet(ctx, tx, where, records.MostIDs(r.NATS))
+			sets[i], err = outboxsql.ReadRowSet(ctx, tx, t, where, records.MostIDs(r.NATS))
 		}
 		if !readable || outboxsql.TimedOut(err) {
 			r.metLock = r.metLock || pgsession.IsLockTimeout(err)
@@ -374,7 +374,7 @@ func (r *Recorder) describe(ctx context.Context, t *outboxsql.Table, conditions 
 	}
 
 	if readable && err == nil {
-		err = t.RequireCurrent(ctx, tx)
+		err = outboxsql.RequireCurrent(ctx, tx, t.Name)
 	}
 	return sets, err
 }

@@ -140,7 +140,7 @@ func (l Losses) findDeleted(ctx context.Context, ids []string, listedAs outboxsq
 	if t == nil {
 		return nil, err
 	}
-	if may, err := t.MayRead(ctx, l.SQL); err != nil || !may {
+	if may, err := outboxsql.MayRead(ctx, l.SQL, t.Name); err != nil || !may {
 		return nil, err
 	}
 	form, err := t.KeyForm()
@@ -150,7 +150,7 @@ func (l Losses) findDeleted(ctx context.Context, ids []string, listedAs outboxsq
 		return nil, err
 	}
 
-	return t.AbsentIDs(ctx, l.SQL, ids, l.limits...)
+	return outboxsql.AbsentIDs(ctx, l.SQL, t, ids, l.limits...)
 }
 
 // noteLost checks whether any row that was reported as unpublished has been deleted, and sets last.lost. It then stores lacking, the rows

@@ -30,7 +30,7 @@ func ExaminePartition(ctx context.Context, tx outboxsql.Querier, t *outboxsql.Ta
 	case a.Released && (listed || !ignoresAttach):
 		part.Unsent, part.PassedOver = false, false
 	case !listed:
-		part.Unsent, err = t.Examine(ctx, tx, a, ignoresAttach && !a.Fresh)
+		part.Unsent, err = outboxsql.Examine(ctx, tx, t.Name, a, ignoresAttach && !a.Fresh)
 		part.PassedOver = part.Unsent && ignoresAttach
 	}
 	return part, err
@@ -48,7 +48,7 @@ func examineParts(ctx context.Context, tx pgx.Tx, t *outboxsql.Table, b outboxsq
 	if len(attached) == 0 {
 		return nil, nil
 	}
-	mayRead, err := t.MayRead(ctx, tx)
+	mayRead, err := outboxsql.MayRead(ctx, tx, t.Name)
 	if err != nil {
 		return nil, err
 	}
@@ -69,7 +69,7 @@ func examineParts(ctx context.Context, tx pgx.Tx, t *outboxsql.Table, b outboxsq
 		case part.StaleUntil != 0 && part.StaleUntil <= began: // a new walsender has begun since the ATTACH, and sends the partition's new rows
 			part.StaleUntil = 0
 			if mayRead {
-				part.Unsent, err = t.Examine(ctx, tx, a, true)
+				part.Unsent, err = outboxsql.Examine(ctx, tx, t.Name, a, true)
 				part.PassedOver = part.Unsent
 			}
 		default:
@@ -103,11 +103,11 @@ func withParts(read outboxsql.Boundary, parts map[uint32]outboxsql.Attached) fun
 // never sends those. examined is false if there is no partition, or if not all could be examined. tidegate maintain then examines them
 // itself.
 func (r *Recorder) attachedRows(ctx context.Context, t *outboxsql.Table) (where string, examined bool) {
-	attached, err := t.Attachments(ctx, r.SQL)
+	attached, err := outboxsql.Attachments(ctx, r.SQL, t.Name)
 	if err != nil || len(attached) == 0 {
 		return "false", false
 	}
-	if may, err := t.MayRead(ctx, r.SQL); err != nil || !may {
+	if may, err := outboxsql.MayRead(ctx, r.SQL, t.Name); err != nil || !may {
 		return "false", false
 	}
 	var filled []string
@@ -115,7 +115,7 @@ func (r *Recorder) attachedRows(ctx context.Context, t *outboxsql.Table) (where 
 	err = each.read(ctx, r.SQL, func(tx pgx.Tx) error {
 		for _, a := range attached {
 			a.Updated = false // ignore updates: another relay may have made them before the first start
-			unsent, err := t.Examine(ctx, tx, a, false)
+			unsent, err := outboxsql.Examine(ctx, tx, t.Name, a, false)
 			if err != nil {
 				return err
 			}

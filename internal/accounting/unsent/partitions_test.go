@@ -16,7 +16,7 @@ func (s *scene) attachments() map[string]outboxsql.Attachment {
 	s.Helper()
 	table, err := s.outbox.Fitting(s.Context(), s.sql)
 	s.must(err)
-	all, err := table.Attachments(s.Context(), s.sql)
+	all, err := outboxsql.Attachments(s.Context(), s.sql, table.Name)
 	s.must(err)
 	byName := map[string]outboxsql.Attachment{}
 	for _, a := range all {

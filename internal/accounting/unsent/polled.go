@@ -37,10 +37,10 @@ func (c *Counter) countPolled(ctx context.Context, sql *pgx.Conn, conn *publish.
 	last.took = 0
 	defer last.timed()()
 	return c.read(ctx, sql, func(tx pgx.Tx) error {
-		activity, err := t.Activity(ctx, tx)
+		activity, err := outboxsql.ReadActivity(ctx, tx, t.Name)
 		ranges := []string{"true"}
 		if err == nil && activity.Bytes > outboxsql.SmallTable {
-			ranges[0], err = t.NewestRows(ctx, tx)
+			ranges[0], err = outboxsql.NewestRows(ctx, tx, t)
 			// Also read the rows that the last count found, by their ctids. (0,0) is added so that the array is valid if there are none. No row
 			// has that ctid.
 			ranges = append(ranges, "t.ctid = ANY ("+pgquote.Literal(`{"`+strings.Join(append(last.seen, "(0,0)"), `","`)+`"}`)+"::tid[])")
@@ -54,7 +54,7 @@ func (c *Counter) countPolled(ctx context.Context, sql *pgx.Conn, conn *publish.
 
 		for i, within := range ranges {
 			ranges[i] = fmt.Sprint("(SELECT t.tableoid, t.ctid::text, left(", outboxsql.Column(t.Published.Column), "::text, 40)", t.From(), " WHERE ",
-				outboxsql.And(within, t.Neither(), "("+t.Before(takeover)+") IS NOT TRUE"), " LIMIT ", mostPolled+1, ")")
+				outboxsql.And(within, t.Neither(), "("+takeover.Condition(t)+") IS NOT TRUE"), " LIMIT ", mostPolled+1, ")")
 		}
 		var seen []string
 		values := map[string]bool{}

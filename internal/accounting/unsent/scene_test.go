@@ -140,7 +140,7 @@ func (s *scene) wantKept(when string, b outboxsql.Boundary, want string) {
 	s.Helper()
 	table, err := s.outbox.Fitting(s.Context(), s.sql)
 	s.must(err)
-	b, err = table.Applicable(s.Context(), s.sql, b)
+	b, err = b.Applicable(s.Context(), s.sql, table)
 	s.must(err)
 	rules := rowstate.Of(table, rowstate.Records{Boundary: b}).Only(rowstate.NotSent, rowstate.Unknown)
 

@@ -115,7 +115,7 @@ func (s *Sum) Skip(why string, behind slotmonitor.Number) {
 
 // Add counts a table. After an error, sum is as it was.
 func (c *Counter) Add(ctx context.Context, sql *pgx.Conn, t Table, sum *Sum) error {
-	activity, err := t.Described.Activity(ctx, sql)
+	activity, err := outboxsql.ReadActivity(ctx, sql, t.Described.Name)
 	if err != nil {
 		return err
 	}

@@ -163,7 +163,7 @@ func ExamineTable(ctx context.Context, sql *pgx.Conn, t *outboxsql.Table) (a out
 		found = append(found, altered)
 	}
 
-	if a, err = t.Access(ctx, sql, order.Columns...); err != nil {
+	if a, err = outboxsql.ReadAccess(ctx, sql, t, order.Columns...); err != nil {
 		return a, nil, err
 	}
 	if !a.Reads || !a.Writes {
@@ -205,7 +205,7 @@ func Finishes(marks bool) string {
 
 // unnumbered returns the problem of a table without an order column, and the column that its fix adds.
 func unnumbered(t *outboxsql.Table) (p *Problem, added string) {
-	added = t.FreeSeq()
+	added = t.FreeName(outboxsql.Seq)
 	p = &Problem{
 		Seen: "no integer column orders its rows", SQL: []string{outboxsql.AddColumn(t.Name, added)},
 		Or:         "set outboxes[].order_by to a column that increases with every insert, such as its time",

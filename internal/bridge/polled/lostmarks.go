@@ -35,7 +35,7 @@ const Republish = "to publish all pending rows, also those that were published b
 // CheckMarks looks at a table whose marks may be lost. It returns nil if the table is empty, or if a row is marked, as after a
 // migration that has copied the former column. It may read the whole table.
 func CheckMarks(ctx context.Context, sql *pgx.Conn, t *outboxsql.Table) (*LostMarks, error) {
-	rows, err := t.CountUnlessDone(ctx, sql, countTo)
+	rows, err := outboxsql.CountUnlessDone(ctx, sql, t, countTo)
 	if err != nil || rows == 0 {
 		return nil, err
 	}

@@ -59,7 +59,7 @@ func (c *chores) checkIndex(ctx context.Context, t *table) error {
 	if err != nil {
 		return err
 	}
-	access, err := t.described.Access(ctx, c.sql, order.Columns...)
+	access, err := outboxsql.ReadAccess(ctx, c.sql, t.described, order.Columns...)
 	if err != nil {
 		return err
 	}

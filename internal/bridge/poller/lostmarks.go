@@ -65,7 +65,7 @@ func (w *worker) checkMarks(ctx context.Context, t *table) (intact bool, err err
 	if t.agreed && t.layout.Mark != t.seenMark.MarkIdentity {
 		seen := polled.SeenMark{MarkIdentity: t.layout.Mark}
 		if t.described.MarkColumn() != "" {
-			if seen.HadDone, err = t.described.MayHaveDone(ctx, w.sql); err != nil {
+			if seen.HadDone, err = outboxsql.MayHaveDone(ctx, w.sql, t.described); err != nil {
 				return false, fmt.Errorf("look for marked rows: %w", err)
 			}
 		}

@@ -220,7 +220,7 @@ func (s *rollbackSearch) readRowsOf(ctx context.Context, sql *pgx.Conn, o *sourc
 
 	var last []outboxsql.MarkedRow
 	err = outboxsql.Reading(ctx, sql, func(tx pgx.Tx) (err error) {
-		last, err = t.LastMarked(ctx, tx, takeover, nextXID, lastMarks)
+		last, err = outboxsql.LastMarked(ctx, tx, t, takeover, nextXID, lastMarks)
 		return err
 	}, "lock_timeout = 1s", "statement_timeout = 10s", "jit = off")
 
@@ -229,7 +229,7 @@ func (s *rollbackSearch) readRowsOf(ctx context.Context, sql *pgx.Conn, o *sourc
 	known.at = known.at.Add(s.natsToPostgres)
 	known = known.with(moved, !moved.IsZero())
 	for _, r := range last {
-		if row := (markedRow{r, t.Name, t.CreatedWithoutZone()}); row.isMarkedAfter(known) {
+		if row := (markedRow{r, t.Name, t.Times().CreatedWithoutZone()}); row.isMarkedAfter(known) {
 			marked.rows = append(marked.rows, row)
 		}
 	}

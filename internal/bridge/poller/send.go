@@ -231,7 +231,7 @@ func (w *worker) showsLatency(r *inflight.Row) bool {
 		return false
 	}
 	t := w.batch.described
-	return t.Due == "" && !t.CreatedWithoutZone()
+	return t.Due == "" && !t.Times().CreatedWithoutZone()
 }
 
 // verifyDuplicate handles the answer that the stream has seen a row's message id before. That does not prove that the row is

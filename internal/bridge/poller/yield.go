@@ -133,7 +133,7 @@ func (w *worker) adviseOnRefusal(ctx context.Context, t *table, refusal error) e
 		return errors.Join(refusal, err)
 	}
 
-	advice := t.described.AdviseOnRefusal(ctx, w.sql, refusal)
+	advice := outboxsql.AdviseOnRefusal(ctx, w.sql, t.described.Name, refusal)
 	err := fmt.Errorf("%s published rows: %w", polled.Finishes(t.described.Marks), refusal)
 	if isRetried := errorpolicy.Fatal(refusal) == nil; isRetried {
 		return fmt.Errorf("%w; %s", err, advice)

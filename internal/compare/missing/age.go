@@ -42,7 +42,7 @@ func (t *table) counter() string {
 
 // timeSlack returns how far the time of a row may be from that of its message, unless the application has dated it on purpose.
 func (t *table) timeSlack() time.Duration {
-	if t.sql.CreatedWithoutZone() {
+	if t.sql.Times().CreatedWithoutZone() {
 		return zoneSlack
 	}
 	return clockSlack
@@ -51,13 +51,13 @@ func (t *table) timeSlack() time.Duration {
 // readAhead returns how far the table's times are ahead of the clock, as when the application writes them in another time zone than tidegate
 // assumes. It is 0 if the times have a zone, or if no row is dated in the future.
 func (t *table) readAhead(ctx context.Context, tx pgx.Tx, now time.Time) (time.Duration, error) {
-	if !t.sql.CreatedWithoutZone() {
+	if !t.sql.Times().CreatedWithoutZone() {
 		return 0, nil
 	}
 
 	var newest *time.Time
-	future := outboxsql.And(t.sql.Ours(), t.sql.Created(">", now), t.sql.Created("<=", now.Add(zoneSlack)))
-	err := tx.QueryRow(ctx, "SELECT max("+t.sql.CreatedAt()+")"+t.sql.From()+" WHERE "+future, pgx.QueryExecModeExec).Scan(&newest)
+	future := outboxsql.And(t.sql.Ours(), t.sql.Times().Created(">", now), t.sql.Times().Created("<=", now.Add(zoneSlack)))
+	err := tx.QueryRow(ctx, "SELECT max("+t.sql.Times().CreatedAt()+")"+t.sql.From()+" WHERE "+future, pgx.QueryExecModeExec).Scan(&newest)
 	if err != nil || newest == nil {
 		return 0, err
 	}
@@ -67,7 +67,7 @@ func (t *table) readAhead(ctx context.Context, tx pgx.Tx, now time.Time) (time.D
 // roundUpToZone takes how far a row's time is ahead of the clock, and rounds that up to the offset of a time zone, if one can explain it.
 // A row is seen some time after its insert, so 1 h 52 min means 2 h.
 func (t *table) roundUpToZone(ahead time.Duration) time.Duration {
-	if t.sql.CreatedWithoutZone() && ahead > clockSlack && ahead <= zoneSlack {
+	if t.sql.Times().CreatedWithoutZone() && ahead > clockSlack && ahead <= zoneSlack {
 		return max(ahead, (ahead-clockSlack).Truncate(zoneStep)+zoneStep)
 	}
 	return ahead
@@ -78,7 +78,7 @@ func (t *table) dated(operator string, at time.Time) string {
 	if !t.isDated() || at.IsZero() {
 		return "false"
 	}
-	return t.sql.Ready(operator, at)
+	return t.sql.Times().Ready(operator, at)
 }
 
 // datedAfter returns the time after which a row must be dated to show that it was created after a moment, if dates can be ahead by so much.
@@ -180,7 +180,7 @@ func (s *start) byTransaction() string {
 		if afterTime.IsZero() || row.xid < afterXID {
 			afterXID = row.xid
 		}
-		if afterTime.IsZero() || s.sql.CreatedWithoutZone() { // writers may be in different zones
+		if afterTime.IsZero() || s.sql.Times().CreatedWithoutZone() { // writers may be in different zones
 			afterTime = earliest(afterTime, row.ready)
 		}
 	}

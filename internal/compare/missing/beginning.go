@@ -70,7 +70,7 @@ func (f *facts) neverRemovedRows() string {
 // skippedRows returns the condition for the rows that the first start has left out, because of slot.snapshot: skip.
 func (f *facts) skippedRows(atRisk rowsAtRisk) string {
 	if !f.Boundary.BeforeStart.IsZero() {
-		return f.sql.BeforeStart(f.Boundary)
+		return f.Boundary.SkippedRows(f.sql)
 	}
 	// Releases up to 0.8.0 have recorded only the time. A backdated row looks like a skipped one then, so those of an incident stay expected.
 	return all(f.dated("<", f.Boundary.Skipped.At), not(atRisk.possible))

@@ -66,7 +66,7 @@ func (r *run) readTableFacts(ctx context.Context, of TableAndStream, state publi
 		return nil, err
 	}
 	if !t.sql.Marks { // polling has no boundary
-		if t.Boundary, err = t.sql.Applicable(ctx, r.Tx, t.Boundary); err != nil {
+		if t.Boundary, err = t.Boundary.Applicable(ctx, r.Tx, t.sql); err != nil {
 			return nil, err
 		}
 	}

@@ -47,7 +47,7 @@ func (t *table) readFirstRows(ctx context.Context, tx pgx.Tx, messages []firstMe
 		byID[undated(m.key)] = append(byID[undated(m.key)], i)
 	}
 
-	columns := []string{outboxsql.RowXID, "t.ctid", micros(t.sql.ReadyAt()), outboxsql.Column(t.counter())}
+	columns := []string{outboxsql.RowXID, "t.ctid", micros(t.sql.Times().ReadyAt()), outboxsql.Column(t.counter())}
 	keysAt := len(columns)
 	if t.ordered {
 		columns = append(columns, t.order.PublishingKeys()...)

@@ -60,7 +60,7 @@ func (g *Gap) rowsOf(t *outboxsql.Table, stream string, next uint64, ahead time.
 	add := func(rows string, since time.Time) {
 		possible = append(possible, rows)
 		if dated && !since.IsZero() {
-			certain = append(certain, outboxsql.And(rows, t.Ready(">", since)))
+			certain = append(certain, outboxsql.And(rows, t.Times().Ready(">", since)))
 		}
 	}
 
@@ -85,7 +85,7 @@ func (g *Gap) rowsOf(t *outboxsql.Table, stream string, next uint64, ahead time.
 	if g.Ceiling > 0 {
 		beforeEnd = fmt.Sprint(xid, " < ", g.Ceiling)
 		if dated { // an update gives a row a new xmin
-			beforeEnd = outboxsql.Or(beforeEnd, t.Created("<", g.Until))
+			beforeEnd = outboxsql.Or(beforeEnd, t.Times().Created("<", g.Until))
 		}
 	}
 	return rowsAtRisk{
@@ -100,7 +100,7 @@ func mayBeCommittedSince(t *outboxsql.Table, since time.Time) string {
 	if t.CreatedName() == "" || since.IsZero() {
 		return "true"
 	}
-	return t.Ready(">=", since.Add(-LookBack))
+	return t.Times().Ready(">=", since.Add(-LookBack))
 }
 
 // mayBeWrittenSince returns a condition that every row of a transaction, or a later one, meets. It spares the server the conversion of most
@@ -116,9 +116,9 @@ func mayBeWrittenSince(xid, next uint64) string {
 // a time zone that is ahead, so its offset is taken off.
 func createdSince(t *outboxsql.Table, at time.Time, ahead time.Duration) string {
 	if ahead == 0 {
-		return t.Ready(">", at)
+		return t.Times().Ready(">", at)
 	}
 	offset := ahead.Truncate(zoneStep)
-	notAhead := t.ReadyAt() + " <= now() + interval '1 minute'"
-	return outboxsql.Or(t.Ready(">", at.Add(offset)), outboxsql.And(t.Ready(">", at), notAhead))
+	notAhead := t.Times().ReadyAt() + " <= now() + interval '1 minute'"
+	return outboxsql.Or(t.Times().Ready(">", at.Add(offset)), outboxsql.And(t.Times().Ready(">", at), notAhead))
 }

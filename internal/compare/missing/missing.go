@@ -63,7 +63,7 @@ func (f *Found) ReadMissing(ctx context.Context, tx pgx.Tx, name string, maxPayl
 	t.Spec = t.Within(maxPayload)
 	var addresses []outboxsql.Address
 	read := func() error {
-		if err := t.At(ctx, tx, addresses, each); err != nil {
+		if err := outboxsql.RowsAt(ctx, tx, &t, addresses, each); err != nil {
 			return fmt.Errorf("read missing rows of %s: %w", name, err)
 		}
 		addresses = addresses[:0]

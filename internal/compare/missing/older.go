@@ -89,7 +89,7 @@ func (f *facts) olderDoubtfulRows() string {
 	// The table may begin later in the stream. A row that is younger than the stream cannot have had a message that is gone.
 	if len(f.stream.firstMessages) == 0 && f.stream.Last > headLength {
 		var ahead time.Duration
-		if f.sql.CreatedWithoutZone() { // no message shows the zone
+		if f.sql.Times().CreatedWithoutZone() { // no message shows the zone
 			ahead = zoneSlack
 		}
 		newer = f.dated(">", f.datedAfter(f.stream.FirstAt, ahead))

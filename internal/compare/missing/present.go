@@ -53,7 +53,7 @@ func (s *side) isBeforeOldestRow(ctx context.Context, tx pgx.Tx, at time.Time) (
 	}
 	if s.oldestRow == nil {
 		// Some drivers write -infinity for a time that is not set.
-		oldest := "SELECT least(" + s.sql.Oldest() + ", now())" + s.sql.From() + " WHERE " + outboxsql.And(s.sql.Ours(), s.sql.Created(">=", time.Time{}))
+		oldest := "SELECT least(" + s.sql.Times().Oldest() + ", now())" + s.sql.From() + " WHERE " + outboxsql.And(s.sql.Ours(), s.sql.Times().Created(">=", time.Time{}))
 		if err := tx.QueryRow(ctx, oldest).Scan(&s.oldestRow); err != nil {
 			return false, err
 		}

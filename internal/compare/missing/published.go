@@ -60,7 +60,7 @@ func (p PublishedAs) Next(ctx context.Context, conn *pgx.Conn, t *outboxsql.Tabl
 // newestTime returns the highest time in the keys of a table, zero if none has a time.
 // After a timeout, or if the role may not read the table, it returns zoneSlack from now, so that the existing rows count as redated.
 func newestTime(ctx context.Context, conn *pgx.Conn, t *outboxsql.Table) (time.Time, error) {
-	key, err := t.NewestKey(ctx, conn)
+	key, err := outboxsql.NewestKey(ctx, conn, t)
 	denied := pgerr.Is(err, pgerr.InsufficientPrivilege) // a slot needs no privilege on the table
 	if outboxsql.TimedOut(err) || denied {
 		return time.Now().Add(zoneSlack), nil

@@ -40,7 +40,7 @@ func (s *side) stateOfRow() string {
 	}
 	when(outboxsql.And(s.windowRows(), s.selection.expected), ifExpected)
 	if s.sql.Due != "" {
-		when(outboxsql.And(s.sql.Unpublished(), "NOT "+s.sql.IsDue()), stateNotDue.literal())
+		when(outboxsql.And(s.sql.Unpublished(), "NOT "+s.sql.Times().IsDue()), stateNotDue.literal())
 	}
 	if s.sql.Marks {
 		when(s.sql.Unpublished(), statePending.literal())
@@ -54,9 +54,9 @@ func (s *side) stateOfRow() string {
 // publishedRows returns the condition for the rows that should have been published by now. With polling, their mark says so.
 func (t *table) publishedRows() string {
 	if t.sql.Marks {
-		return outboxsql.And(t.sql.Done(), t.sql.IsDue())
+		return outboxsql.And(t.sql.Done(), t.sql.Times().IsDue())
 	}
-	return outboxsql.And(t.sql.Ours(), t.sql.IsDue())
+	return outboxsql.And(t.sql.Ours(), t.sql.Times().IsDue())
 }
 
 // windowRows returns the condition for the rows in the window that tidegate should have published.

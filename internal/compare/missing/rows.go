@@ -36,7 +36,7 @@ func (r *run) readTablesOnce(ctx context.Context) error {
 	for i, s := range r.found.sides {
 		err := r.readTable(ctx, i, s)
 		if err == nil {
-			err = s.sql.RequireCurrent(ctx, r.Tx)
+			err = outboxsql.RequireCurrent(ctx, r.Tx, s.sql.Name)
 		}
 		if err != nil {
 			return &TableError{s.Table.Name, err}

@@ -63,7 +63,7 @@ func (f *facts) selectForVerify(atRisk rowsAtRisk) selection {
 	}
 
 	if !f.request.notBefore.IsZero() && f.isDated() {
-		young := f.sql.Ready(">=", f.request.notBefore)
+		young := f.sql.Times().Ready(">=", f.request.notBefore)
 		if atRisk.byTransaction && begins.start != nil { // the stream would have such a row if it had been published, however it is dated
 			young = outboxsql.Or(young, atRisk.possible)
 		}
@@ -117,8 +117,8 @@ func (f *facts) selectFrom(begins beginning, expected string, atRisk rowsAtRisk)
 // selectAfterCut is for CompareGap. It expects the rows that are provably newer than the Cut. The other rows that may have to be published
 // are doubtful, and no further row is read.
 func (f *facts) selectAfterCut(atRisk rowsAtRisk) selection {
-	above := f.sql.InRange(outboxsql.Range{Column: f.Cut.Column, After: f.Cut.After})
-	provablyNew := outboxsql.And(above, written(">=", f.Cut.XID), f.sql.Created(">=", f.Cut.At))
+	above := outboxsql.Range{Column: f.Cut.Column, After: f.Cut.After}.Condition(f.sql)
+	provablyNew := outboxsql.And(above, written(">=", f.Cut.XID), f.sql.Times().Created(">=", f.Cut.At))
 
 	doubtful := outboxsql.Or(atRisk.possible, f.boundaryRows(rowstate.NotSent), above)
 	if f.request.window.Bounded() {

@@ -43,7 +43,7 @@ func openTable(ctx context.Context, tx pgx.Tx, of TableAndStream, w Window) (*ta
 	order, unordered := sql.Order()
 	t := &table{TableAndStream: of, sql: sql, order: order, ordered: unordered == nil, takenOver: "false"}
 	if w.FromID == "" { // an operator who names the first row may want those of the other relay too
-		t.takenOver = sql.Before(of.Takeover)
+		t.takenOver = of.Takeover.Condition(sql)
 	}
 	t.filter, err = t.readFilter(ctx, tx, w)
 	return t, err

@@ -39,7 +39,7 @@ func TestRowsOfUnknownAgeAreSuspectOnlyOnEvidence(t *testing.T) {
 				side.Table.Optional, side.Table.Sparse, c.FromFirstMessage = []string{"created_at"}, true, true
 				table, err := outboxsql.Open(t.Context(), c.Tx, side.Table)
 				if err == nil {
-					side.Boundary, err = table.NewBoundary(t.Context(), c.Tx)
+					side.Boundary, err = outboxsql.NewBoundary(t.Context(), c.Tx, table)
 				}
 				if err != nil {
 					t.Fatal(err)

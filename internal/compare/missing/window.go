@@ -89,10 +89,10 @@ func (t *table) readFilter(ctx context.Context, tx pgx.Tx, w Window) (filter, er
 
 	var terms []string
 	if !w.Since.IsZero() {
-		terms = append(terms, t.sql.Ready(">=", w.Since))
+		terms = append(terms, t.sql.Times().Ready(">=", w.Since))
 	}
 	if !w.Until.IsZero() {
-		terms = append(terms, t.sql.Ready("<", w.Until))
+		terms = append(terms, t.sql.Times().Ready("<", w.Until))
 	}
 
 	for _, end := range []struct{ id, operator string }{{w.FromID, ">="}, {w.ToID, "<="}} {
@@ -114,7 +114,7 @@ func (t *table) readFilter(ctx context.Context, tx pgx.Tx, w Window) (filter, er
 		if !strings.Contains(w.Aggregate, "/") {
 			return filter{}, &WindowError{t.Table.Name, fmt.Sprintf("aggregate %q is not of the form type/id", w.Aggregate), "write it as order/1001"}
 		}
-		condition, exact := t.sql.OfAggregateNamed(w.Aggregate)
+		condition, exact := t.sql.Aggregate().IsNamed(w.Aggregate)
 		terms = append(terms, condition)
 		if !exact {
 			untested = w.Aggregate

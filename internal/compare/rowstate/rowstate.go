@@ -99,7 +99,7 @@ func Of(t *outboxsql.Table, r Records) Rules {
 	}
 	add(NeedsDecision, UnknownStatus, t.Stays(), t.MarkColumn()+" shows them as neither pending nor done",
 		"make them pending to publish them, or done to let them be deleted")
-	add(NeedsDecision, UnknownStatus, t.Undecided(b), "from before the takeover, and no value of "+t.MarkColumn()+" is known to mean that a row was published",
+	add(NeedsDecision, UnknownStatus, b.Undecided(t), "from before the takeover, and no value of "+t.MarkColumn()+" is known to mean that a row was published",
 		"set outboxes[].published.done to that value")
 
 	for _, oid := range slices.Sorted(maps.Keys(b.Parts)) {
@@ -112,15 +112,15 @@ func Of(t *outboxsql.Table, r Records) Rules {
 			add(NotSent, Attached, where, "in a partition that was attached with rows, which a slot does not send", publishes).Partition = oid
 		}
 	}
-	requeued, indexed := t.Requeued(b)
+	requeued, indexed := b.Requeued(t)
 	add(NotSent, Requeued, requeued, "set to pending again, and a slot sees only inserts", publishes).Indexed = indexed
-	add(NotSent, Added, t.PendingIn(b.AddedOutbox), "written before the table was added to the configuration", publishes+", and with --dismiss leaves them out")
+	add(NotSent, Added, b.AddedOutbox.Pending(t), "written before the table was added to the configuration", publishes+", and with --dismiss leaves them out")
 	add(NotSent, InGap, r.InGap, "written during an incident whose gap is still open", publishes)
-	missing, indexed := t.Missing(b.Missing)
+	missing, indexed := b.Missing.Conditions(t)
 	add(NotSent, Missing, missing, "passed over by the slot or deleted from the stream, as a comparison has shown", publishes).Indexed = indexed
 
 	add(Unknown, Doubtful, r.Doubtful, "in or near the open gap of an incident", publishes+", and with --dismiss leaves them out")
-	add(Unknown, Unproven, t.Unproven(b), "from before an upgrade, a restore, a rewrite of the table or a change of settings",
+	add(Unknown, Unproven, b.UnprovenRows(t), "from before an upgrade, a restore, a rewrite of the table or a change of settings",
 		"if such rows were published or are not wanted, "+Dismiss+" releases them; "+PublishAll+" publishes them again")
 	return slices.DeleteFunc(all, func(r Rule) bool { return r.Where == "" || r.Where == "false" })
 }

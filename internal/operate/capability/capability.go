@@ -61,7 +61,7 @@ type outbox struct {
 // Read returns what the table t of an outbox allows. It needs no privilege on the table.
 // If only the cure cannot be read, it returns the report without one, and the error.
 func Read(ctx context.Context, q *pgx.Conn, of *source.Outbox, t *outboxsql.Table) (*Report, error) {
-	finders, err := t.Finders(ctx, q)
+	finders, err := outboxsql.Finders(ctx, q, t)
 	if err != nil {
 		return nil, err
 	}

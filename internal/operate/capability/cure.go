@@ -58,7 +58,7 @@ func (o *outbox) cure(ctx context.Context, q outboxsql.Querier) (*Cure, error) {
 	var changes []string
 	switch {
 	case column == "":
-		column = t.FreeSeq()
+		column = t.FreeName(outboxsql.Seq)
 		c.SQL = []string{outboxsql.AddColumn(t.Name, column)}
 		changes = append(changes, "add the counter "+column)
 		c.note(Note{Text: column + " costs 8 bytes and an index entry for each new row; the table is not rewritten", Aside: true})
@@ -107,7 +107,7 @@ func (o *outbox) cure(ctx context.Context, q outboxsql.Querier) (*Cure, error) {
 func (o *outbox) addCreated(c *Cure) {
 	t := o.table
 	column := t.FreeName("created_at")
-	c.SQL = append(c.SQL, t.AddCreated(column))
+	c.SQL = append(c.SQL, outboxsql.AddCreated(t.Name, column))
 	c.Columns = MapCreated(t, column)
 
 	cost := column + " costs 8 bytes for each new row"
@@ -188,12 +188,12 @@ func (o *outbox) index(ctx context.Context, q outboxsql.Querier, column string, 
 		if o.hasFullIndex(column) {
 			return nil, nil
 		}
-		return o.table.IndexOn(ctx, q, column)
+		return outboxsql.IndexOn(ctx, q, o.table.Name, column)
 	}
 	if slices.Equal(order, o.order.Columns) { // a missing index is then a problem of its own
 		return nil, nil
 	}
-	a, err := o.table.Access(ctx, q, order...)
+	a, err := outboxsql.ReadAccess(ctx, q, o.table, order...)
 	if err != nil {
 		return nil, err
 	}

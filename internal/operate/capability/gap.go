@@ -47,7 +47,7 @@ func (o *outbox) gapCondition() string {
 		return waits + ", because " + why
 	case !o.recoversGaps():
 		return ""
-	case o.table.CreatedWithoutZone():
+	case o.table.Times().CreatedWithoutZone():
 		return waits + ", if " + created + " is backdated or in another time zone than assumed"
 	case !o.table.GrowthOf(created).HasDefault:
 		return waits + ", if " + created + " is not the time of the insert"

@@ -178,7 +178,7 @@ func (r *oldRelay) judge(t *testing.T, conn *pgx.Conn, f detect.Find, polls bool
 		}
 		return ids
 	}
-	want, due := []int{fresh, retried}, outboxsql.And(opened.Unpublished(), opened.IsDue())
+	want, due := []int{fresh, retried}, outboxsql.And(opened.Unpublished(), opened.Times().IsDue())
 	if !polls && r.values[notDue] != nil { // init asks about that
 		want = append(want, notDue)
 	}

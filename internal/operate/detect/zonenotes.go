@@ -59,7 +59,7 @@ func ZoneNotes(ctx context.Context, src *source.Source) (notes []string) {
 
 // ColumnsWithoutZone returns the columns that give a row its age, and whose zone has to be assumed.
 func ColumnsWithoutZone(t *outboxsql.Table) (names []string) {
-	if t.CreatedWithoutZone() {
+	if t.Times().CreatedWithoutZone() {
 		names = append(names, t.CreatedName())
 	}
 	if t.Due != "" && t.TypeOf(t.Due) != pgtype.TimestamptzOID {

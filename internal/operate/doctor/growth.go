@@ -63,14 +63,14 @@ func readGrowth(ctx context.Context, sql *pgx.Conn, t *outboxsql.Table) (g growt
 	oldest := "NULL::timestamptz"
 	if name := t.CreatedName(); name != "" {
 		typ := "timestamptz"
-		if t.CreatedInMillis() {
+		if t.Times().CreatedInMillis() {
 			typ = "bigint"
-		} else if t.CreatedWithoutZone() {
+		} else if t.Times().CreatedWithoutZone() {
 			typ = "timestamp"
 		}
 		oldest = fmt.Sprintf(`(SELECT min(%[1]s) FROM (SELECT unnest(histogram_bounds::text::text[] || most_common_vals::text::text[])::%[2]s AS %[3]s
 			FROM pg_stats WHERE (schemaname, tablename, attname) = (s.schemaname, s.relname, %[4]s)) t WHERE isfinite(%[1]s))`,
-			t.CreatedAt(), typ, pgquote.Ident(name), pgquote.Literal(name))
+			t.Times().CreatedAt(), typ, pgquote.Ident(name), pgquote.Literal(name))
 	}
 
 	query := `WITH RECURSIVE part (oid, stays) AS (

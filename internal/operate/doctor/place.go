@@ -82,7 +82,7 @@ func countRemovals(ctx context.Context, sql *pgx.Conn, t *outboxsql.Table, gone 
 	newestFirst := strings.Join(order.Keys(), " DESC NULLS LAST, ") + " DESC NULLS LAST"
 
 	err = outboxsql.Reading(ctx, sql, func(tx pgx.Tx) error {
-		recent, err := t.NewestRows(ctx, tx)
+		recent, err := outboxsql.NewestRows(ctx, tx, t)
 		if err != nil {
 			return err
 		}

@@ -82,7 +82,7 @@ func (f *Facts) writesCells(ctx context.Context, t *tableFacts) bool {
 func recentValue(ctx context.Context, sql *pgx.Conn, t *outboxsql.Table, column string) (value string, err error) {
 	text := outboxsql.Column(column) + "::text"
 	err = outboxsql.Reading(ctx, sql, func(tx pgx.Tx) error {
-		recent, err := t.NewestRows(ctx, tx)
+		recent, err := outboxsql.NewestRows(ctx, tx, t)
 		if err != nil {
 			return err
 		}

@@ -96,7 +96,7 @@ func (f *Facts) sample(ctx context.Context, o *source.Outbox, t *outboxsql.Table
 		_, maxPayload := f.limitsOf(o.StreamName)
 		within := *t
 		within.Spec = t.Within(maxPayload)
-		err := within.Sample(ctx, tx, outboxsql.Sample{Rows: sampleRows, Newest: newest}, func(r outboxsql.Row, large bool) error {
+		err := outboxsql.ReadSample(ctx, tx, &within, outboxsql.Sample{Rows: sampleRows, Newest: newest}, func(r outboxsql.Row, large bool) error {
 			row := new(inflight.Pool).Row(inflight.Record{Outbox: o, Binding: r.Binding, Values: r.Values})
 			s.add(r, f.refusal(ctx, o, row, r, large))
 			s.hasAtSign = s.hasAtSign || strings.Contains(row.Pub.Msg.Subject, "@")
@@ -106,7 +106,7 @@ func (f *Facts) sample(ctx context.Context, o *source.Outbox, t *outboxsql.Table
 			return err
 		}
 
-		s.leftOut, err = t.LeftOut(ctx, tx)
+		s.leftOut, err = outboxsql.ReadLeftOut(ctx, tx, t)
 		return err
 	})
 	return s, err

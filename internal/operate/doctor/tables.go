@@ -86,7 +86,7 @@ func (f *Facts) columnsFinding(ctx context.Context, i int, o *source.Outbox, t *
 		if locked := f.lockOn(o); locked != nil {
 			return locked[0]
 		}
-		err = outboxsql.Reading(ctx, f.sql, func(tx pgx.Tx) error { return t.outbox.CheckConstraints(ctx, tx) })
+		err = outboxsql.Reading(ctx, f.sql, func(tx pgx.Tx) error { return outboxsql.CheckConstraints(ctx, tx, t.outbox) })
 	}
 
 	var schema *event.SchemaError

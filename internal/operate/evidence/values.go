@@ -45,12 +45,12 @@ func (d Delays) FillsEveryRow() bool { return d.Prompt > 0 && 2*d.Filled > d.Row
 func (t *Table) Delays(ctx context.Context, of *outboxsql.Table, column string) (d Delays, err error) {
 	delayed := *of
 	delayed.Due = column
-	prompt := delayed.IsDue()
+	prompt := delayed.Times().IsDue()
 	if of.CreatedName() != "" {
-		prompt = delayed.DueAt() + " <= " + of.CreatedAt() + " + interval '1 minute'"
+		prompt = delayed.Times().DueAt() + " <= " + of.Times().CreatedAt() + " + interval '1 minute'"
 	}
 
-	values := outboxsql.Column(column) + " AS v, NOT " + delayed.IsDue() + " AS waits, " + prompt + " AS prompt"
+	values := outboxsql.Column(column) + " AS v, NOT " + delayed.Times().IsDue() + " AS waits, " + prompt + " AS prompt"
 	sql := `SELECT count(*), count(v), count(*) FILTER (WHERE waits), count(v) FILTER (WHERE prompt) FROM ` + t.sample(values, sampleRows)
 	err = t.count(ctx, sql, &d.Rows, &d.Filled, &d.Waiting, &d.Prompt)
 	return d, err

@@ -32,7 +32,7 @@ func (t *tracing) readRows(ctx context.Context, o *source.Outbox) *outboxEvents 
 		if err != nil {
 			return err
 		}
-		condition, exact := table.OfAggregate(t.typ, t.id)
+		condition, exact := table.Aggregate().Is(t.typ, t.id)
 		otherType = condition == "false"
 		if otherType {
 			return nil
@@ -62,7 +62,7 @@ func (t *tracing) readTable(ctx context.Context, tx pgx.Tx, table *outboxsql.Tab
 		limit = t.bounds.Events + 1
 	}
 	read, spelling := 0, ""
-	err := table.LastRows(ctx, tx, condition, limit, func(row outboxsql.Row) {
+	err := outboxsql.LastRows(ctx, tx, table, condition, limit, func(row outboxsql.Row) {
 		read++
 		var ev event.Event
 		_ = row.Binding.Fill(&ev, row.Values) // the other columns are NULL
@@ -107,7 +107,7 @@ func (t *tracing) findSimilar(ctx context.Context) {
 			if err != nil {
 				return err
 			}
-			return table.LastRows(ctx, tx, table.OfAggregateID(t.id), t.bounds.Events, func(row outboxsql.Row) {
+			return outboxsql.LastRows(ctx, tx, table, table.Aggregate().HasID(t.id), t.bounds.Events, func(row outboxsql.Row) {
 				var ev event.Event
 				_ = row.Binding.Fill(&ev, row.Values) // the other columns are NULL
 				t.noteSimilar(string(ev.AggregateType), string(ev.AggregateID))

@@ -146,9 +146,9 @@ func (p *Plan) countStates(ctx context.Context, tx pgx.Tx, t *outboxsql.Table, s
 		counts = append(counts, n)
 	}
 
-	publish := outboxsql.And(t.Unpublished(), t.IsDue())
+	publish := outboxsql.And(t.Unpublished(), t.Times().IsDue())
 	countInto(&p.Publish, publish)
-	countInto(&p.NotDue, outboxsql.And(t.Unpublished(), "NOT "+t.IsDue()))
+	countInto(&p.NotDue, outboxsql.And(t.Unpublished(), "NOT "+t.Times().IsDue()))
 	countInto(&p.Done, knownDone(t))
 	countInto(&p.LeftOut, "("+t.Ours()+") IS NOT TRUE")
 	if p.at != "" {
@@ -208,7 +208,7 @@ func (p *Plan) countOthers(ctx context.Context, tx pgx.Tx, t *outboxsql.Table, s
 // together.
 func (p *Plan) countPending(ctx context.Context, conn *pgx.Conn, t *outboxsql.Table) error {
 	err := reading(ctx, conn, func(tx pgx.Tx) error {
-		sql := "SELECT count(*) FILTER (WHERE " + t.IsDue() + "), count(*) FILTER (WHERE NOT " + t.IsDue() + ")" + t.From() + " WHERE " + t.Unpublished()
+		sql := "SELECT count(*) FILTER (WHERE " + t.Times().IsDue() + "), count(*) FILTER (WHERE NOT " + t.Times().IsDue() + ")" + t.From() + " WHERE " + t.Unpublished()
 		return tx.QueryRow(ctx, sql, pgx.QueryExecModeExec).Scan(&p.Publish, &p.NotDue)
 	})
 	if pgerr.Is(err, pgerr.QueryCanceled) {
@@ -252,7 +252,7 @@ func notYetDue(t *outboxsql.Table, c event.Column) string {
 	}
 	delayed := *t
 	delayed.Due = c.Name
-	return "NOT " + delayed.IsDue()
+	return "NOT " + delayed.Times().IsDue()
 }
 
 func unused(t *outboxsql.Table) []string {

@@ -32,7 +32,7 @@ func (m *Maintainer) requireSent(ctx context.Context, t *outbox, name string) er
 	if (listedAsEarly || mayBeEarly) && !a.Released {
 		publish = "tidegate verify --repair --all"
 		a.Updated = false // another relay may have updated its rows, before the first start
-		part.Unsent, err = t.sql.Examine(ctx, m.read, a, false)
+		part.Unsent, err = outboxsql.Examine(ctx, m.read, t.sql.Name, a, false)
 	} else {
 		part, err = unsent.ExaminePartition(ctx, m.read, t.sql, t.boundary, a, outboxsql.IgnoresAttach(m.read))
 	}

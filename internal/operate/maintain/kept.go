@@ -45,7 +45,7 @@ func (m *Maintainer) keepReasonSQL(t *outbox, passed string) string {
 	if t.sql.Due != "" {
 		// A scheduled row's retention begins when it is due. With a retention.keep of 7 days, a row that was created on 1 May for 20 May
 		// stays until 27 May.
-		tooEarly = outboxsql.Or(tooEarly, t.sql.Ready(">=", m.cutoff()))
+		tooEarly = outboxsql.Or(tooEarly, t.sql.Times().Ready(">=", m.cutoff()))
 	}
 	return t.reasons.First(fmt.Sprintf("CASE WHEN %s THEN %d END", tooEarly, keptForLaterRun))
 }
@@ -74,7 +74,7 @@ func (m *Maintainer) findKeepReasons(ctx context.Context, search *unsent.Search,
 	if t.boundary, err = m.readBoundary(ctx, conn, cp, t); err != nil {
 		return err
 	}
-	if t.attached, err = t.sql.Attachments(ctx, m.read); err != nil {
+	if t.attached, err = outboxsql.Attachments(ctx, m.read, t.sql.Name); err != nil {
 		return err
 	}
 
@@ -126,7 +126,7 @@ func (m *Maintainer) readBoundary(ctx context.Context, conn *publish.Conn, cp *p
 		derived.Missing = stored.Missing
 		return derived, err
 	}
-	return t.sql.Applicable(ctx, m.read, stored)
+	return stored.Applicable(ctx, m.read, t.sql)
 }
 
 // findNotStored looks in the stream for the old rows that meet a condition. then gets a condition that is true for those of them that it has
@@ -144,7 +144,7 @@ func (m *Maintainer) findNotStored(ctx context.Context, search *unsent.Search, t
 		if before, err = outboxsql.OldRows(ctx, tx); err != nil {
 			return err
 		}
-		return keys.Read(ctx, tx, t.sql, outboxsql.And(where, t.sql.Created("<", m.cutoff())), rowstate.Unproven)
+		return keys.Read(ctx, tx, t.sql, outboxsql.And(where, t.sql.Times().Created("<", m.cutoff())), rowstate.Unproven)
 	})
 	if err != nil {
 		return err

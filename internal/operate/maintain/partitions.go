@@ -35,7 +35,7 @@ func partitionsOf(ctx context.Context, q *pgx.Conn, t *outboxsql.Table) ([]parti
 		       ON p.level = 1 AND pg_get_partkeydef($1::text::regclass) = format('RANGE (%I)', $2::text)
 		 ORDER BY 3, 1`
 	by := t.CreatedName()
-	if t.CreatedInMillis() { // such partitions are left to their maker, and their rows are deleted
+	if t.Times().CreatedInMillis() { // such partitions are left to their maker, and their rows are deleted
 		by = ""
 	}
 	rows, err := q.Query(ctx, query, t.Quoted(), by)

@@ -63,7 +63,7 @@ func (m *Maintainer) deleteRows(ctx context.Context, t *outbox, from string, p *
 		if last != nil {
 			args = append(args, *last)
 		}
-		query := fmt.Sprintf(deletePage, from, column, t.sql.Created("<", m.cutoff()), reason, where, m.Source.Config.Retention.Batch, gone, order.Ascending())
+		query := fmt.Sprintf(deletePage, from, column, t.sql.Times().Created("<", m.cutoff()), reason, where, m.Source.Config.Retention.Batch, gone, order.Ascending())
 		var deleted, old int64
 		var reasons []int
 		var kept []int64
@@ -90,7 +90,7 @@ func (m *Maintainer) deleteRows(ctx context.Context, t *outbox, from string, p *
 func (m *Maintainer) adviseOnRefusal(ctx context.Context, t *outbox, err error) error {
 	switch {
 	case outboxsql.IsRefusal(err):
-		return &exitcode.Error{Code: exitcode.Postgres, Err: err, Hint: t.sql.AdviseOnRefusal(ctx, m.change, err)}
+		return &exitcode.Error{Code: exitcode.Postgres, Err: err, Hint: outboxsql.AdviseOnRefusal(ctx, m.change, t.sql.Name, err)}
 	case pgerr.Is(err, pgerr.InsufficientPrivilege):
 		return &exitcode.Error{Code: exitcode.Postgres, Err: err, Hint: m.deleteHint(ctx, t)}
 	}

@@ -39,8 +39,8 @@ func (m *Maintainer) readUncompared(ctx context.Context, conn *publish.Conn, cp 
 	}
 
 	terms := []string{
-		t.sql.InRange(outboxsql.Range{Column: record.Scope.Column, After: record.After}), fmt.Sprint(outboxsql.RowXID, " >= ", provenFrom),
-		t.sql.Created("<", m.cutoff()), t.sql.Ours(), keptAnyway + " IS NOT TRUE",
+		outboxsql.Range{Column: record.Scope.Column, After: record.After}.Condition(t.sql), fmt.Sprint(outboxsql.RowXID, " >= ", provenFrom),
+		t.sql.Times().Created("<", m.cutoff()), t.sql.Ours(), keptAnyway + " IS NOT TRUE",
 	}
 	for _, a := range t.attached {
 		if a.Released {

@@ -232,7 +232,7 @@ func (r *Removal) readMarks(ctx context.Context, o *source.Outbox) (own, marked 
 		return false, false
 	}
 	own, _ = outboxsql.MadeByMigrate(ctx, r.sql, t.Name)
-	if readable, _ := t.MayRead(ctx, r.sql); readable {
+	if readable, _ := outboxsql.MayRead(ctx, r.sql, t.Name); readable {
 		_ = r.sql.QueryRow(ctx, "SELECT EXISTS (SELECT"+t.From()+" WHERE "+t.Done()+")").Scan(&marked)
 	}
 	return own, marked

@@ -84,7 +84,7 @@ func (s *Summary) readLeftOut(ctx context.Context, db *pgx.Conn, described sourc
 		if _, err := tx.Exec(ctx, outboxsql.SetLocal("statement_timeout = '2s'", "row_security = off")); err != nil {
 			return err
 		}
-		count, err = t.LeftOut(ctx, tx)
+		count, err = outboxsql.ReadLeftOut(ctx, tx, t)
 		return err
 	})
 	return count, err

@@ -77,13 +77,13 @@ func (m *Monitor) missingRows(tables []string, from time.Time) string {
 // whereRecent returns the clause that selects the rows that may have been committed since a time. It returns "", which selects all rows, if
 // the time is unknown or created_at is not a timestamp. The clause may select too many rows.
 func whereRecent(t *outboxsql.Table, from time.Time) string {
-	if t.CreatedName() == "" || t.CreatedInMillis() || from.IsZero() {
+	if t.CreatedName() == "" || t.Times().CreatedInMillis() || from.IsZero() {
 		return ""
 	}
 
 	value := pgquote.Literal(from.Add(-beganEarlier).UTC().Format(time.RFC3339))
 	switch {
-	case !t.CreatedWithoutZone():
+	case !t.Times().CreatedWithoutZone():
 	case t.TimeZone != "":
 		value += "::timestamptz" + outboxsql.AtZone(t.TimeZone)
 	default: // the application may write any zone, and none is further behind UTC

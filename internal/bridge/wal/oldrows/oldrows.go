@@ -73,8 +73,7 @@ func readAndUnlock(ctx context.Context, s *pipeline.Session, tx pgx.Tx, o *sourc
 	if err := outboxsql.Read(ctx, savepoint, o.Spec().Within(s.Resources.Conn.MaxPayload()), each); err != nil {
 		return err
 	}
-	t := outboxsql.Table{Spec: o.Spec()}
-	if err := t.RequireCurrent(ctx, savepoint); err != nil && !warnIfRewritten(s.Log, err) { // Read allows a table that was emptied
+	if err := outboxsql.RequireCurrent(ctx, savepoint, o.Table.Name); err != nil && !warnIfRewritten(s.Log, err) { // Read allows a table that was emptied
 		return err
 	}
 	return savepoint.Rollback(ctx)

@@ -39,7 +39,7 @@ func takeSample(ctx context.Context, s *pipeline.Session, tx pgx.Tx, o *source.O
 	}
 	if err == nil {
 		var ids []string
-		ids, taken.more, _ = t.SamplePending(ctx, savepoint, records.MostIDs(s.Resources.Conn))
+		ids, taken.more, _ = outboxsql.SamplePending(ctx, savepoint, t, records.MostIDs(s.Resources.Conn))
 		for _, id := range slices.DeleteFunc(ids, func(id string) bool { return !outboxsql.IsListable(id) }) {
 			taken.unread[id] = true
 		}

@@ -78,7 +78,7 @@ func madeSince(ctx context.Context, sql *pgx.Conn, o *source.Outbox, t *outboxsq
 	if t == nil || t.CreatedName() == "" || o.Replayable() != nil {
 		return 0, false
 	}
-	n, err := source.CountAll(ctx, sql, "SELECT count(*)"+t.From()+" WHERE "+outboxsql.And(t.Created(">", since), t.Ours()))
+	n, err := source.CountAll(ctx, sql, "SELECT count(*)"+t.From()+" WHERE "+outboxsql.And(t.Times().Created(">", since), t.Ours()))
 	return n, err == nil
 }
 
