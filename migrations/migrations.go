@@ -22,7 +22,6 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
-	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/process/waitlimit"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -45,6 +44,11 @@ const (
 
 // ErrNoPostGIS reports that the database lacks PostGIS although it is required.
 var ErrNoPostGIS = errors.New("extension postgis is not installed in this database")
+
+// CreatePostGISError wraps the failure to create the extension.
+type CreatePostGISError struct{ error }
+
+func (e CreatePostGISError) Unwrap() error { return e.error }
 
 // Migration is one migration file.
 type Migration struct {
@@ -217,7 +221,7 @@ func prepare(ctx context.Context, conn *pgx.Conn, o Options) (gis string, err er
 	}
 	if o.CreatePostGIS {
 		if _, err := conn.Exec(ctx, "CREATE EXTENSION IF NOT EXISTS postgis"); err != nil {
-			return "", errkind.NoPostGIS.Mark(fmt.Errorf("create extension postgis: %w", err))
+			return "", CreatePostGISError{fmt.Errorf("create extension postgis: %w", err)}
 		}
 	}
 	if gis, err = postGIS(ctx, conn); err != nil {

@@ -9,7 +9,6 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
-	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 )
 
 // Up and captures may be run by different roles, in any order, and each object belongs to the role that came first.
@@ -48,6 +47,12 @@ const missingGrants = `WITH me AS (SELECT pg_has_role(datdba, 'USAGE') AS owns F
 	SELECT owns, coalesce((SELECT format('as %s, run: %s', grantor::regrole, string_agg(format('GRANT %s TO %I', what, current_user), '; ' ORDER BY what))
 		FROM missing GROUP BY grantor ORDER BY grantor LIMIT 1), '') FROM me`
 
+// NotOwnerError wraps the refusal of a role that does not own the database. The grants in its hint let the role see what is pending, but
+// not apply it.
+type NotOwnerError struct{ error }
+
+func (e NotOwnerError) Unwrap() error { return e.error }
+
 // withGrants adds the missing grants to a refusal, in the form of refuseClosedSchema, and ends the failed transaction. Other errors stay
 // as they are. So do nil, and a refusal that has a hint. The *pgconn.PgError in failure is changed in place.
 func withGrants(ctx context.Context, conn *pgx.Conn, failure error) error {
@@ -69,7 +74,7 @@ func withGrants(ctx context.Context, conn *pgx.Conn, failure error) error {
 		refusal.SchemaName = schema
 	}
 	if !ownsDatabase {
-		return errkind.OnlyLooks.Mark(failure)
+		return NotOwnerError{failure}
 	}
 	return failure
 }

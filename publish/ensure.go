@@ -13,7 +13,6 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/process/natsfault"
 	"github.com/tidegate-cdc/tidegate/internal/process/natstier"
 	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
@@ -173,10 +172,10 @@ func widened(s StreamConfig, has, subjects []string) (wider []string, err error)
 			continue
 		}
 		if !s.Create {
-			return nil, errkind.SubjectMissing.Mark(&StreamError{
-				Stream: s.Name, Reason: fmt.Sprintf("none of its subjects covers %q", subject),
+			return nil, &StreamError{
+				Stream: s.Name, Reason: fmt.Sprintf("none of its subjects covers %q", subject), LacksSubject: true,
 				Fix: fmt.Sprintf("set create: true for it under streams, or add the subject with `nats stream edit %s`", shquote.Word(s.Name)),
-			})
+			}
 		}
 		wider = widen(wider, subject)
 	}

@@ -73,6 +73,9 @@ func (e *NotCoveredError) Hint() string {
 	return fmt.Sprintf("add it with `nats stream edit %s --subjects …`, then start again; no later row was confirmed", shquote.Word(e.Stream))
 }
 
+// ErrPurged is wrapped by the LostError of a stream that has lost its oldest messages, although its limits do not explain that.
+var ErrPurged = errors.New("the stream was purged")
+
 // LostError means that a stream no longer holds what it acknowledged. The messages at stream sequences From to To may be lost. They
 // were stored at After or later, and the last of them at Until or later.
 type LostError struct {
@@ -81,8 +84,8 @@ type LostError struct {
 	// After and Until are zero if they are not known.
 	After, Until time.Time
 	Reason       string
-
-	marks //nolint:unused // package errkind uses it
+	// Err is ErrPurged, or nil.
+	Err error
 }
 
 func (e *LostError) Error() string {
@@ -92,6 +95,8 @@ func (e *LostError) Error() string {
 	}
 	return text
 }
+
+func (e *LostError) Unwrap() error { return e.Err }
 
 // Hint returns how to recover the messages, or continue without them.
 func (e *LostError) Hint() string {
@@ -213,8 +218,8 @@ func (e *ConnectError) Hint() string { return e.Fix }
 type StreamError struct {
 	Stream, Reason, Fix string
 	Err                 error
-
-	marks //nolint:unused // package errkind uses it
+	// LacksSubject is set if the stream lacks a subject, and the bridge may not add it.
+	LacksSubject bool
 }
 
 func (e *StreamError) Error() string {

@@ -10,8 +10,6 @@ import (
 
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go/jetstream"
-
-	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 )
 
 func TestStreamIsCreatedAsConfigured(t *testing.T) {
@@ -109,8 +107,8 @@ func TestUnusableStreamIsRefusedWithAHint(t *testing.T) {
 		if class, _ := Classify(err); class != Fatal {
 			t.Errorf("%s: class %d", tc.name, class)
 		}
-		if errkind.SubjectMissing.Is(err) != (tc.name == "NARROW") {
-			t.Errorf("%s: marked as a missing subject: %t", tc.name, errkind.SubjectMissing.Is(err))
+		if refused, is := errors.AsType[*StreamError](err); (is && refused.LacksSubject) != (tc.name == "NARROW") {
+			t.Errorf("%s: marked as a missing subject: %t", tc.name, tc.name != "NARROW")
 		}
 	}
 }

@@ -9,7 +9,6 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 )
 
 // Verifier checks repeatedly that a stream is still the one that acknowledged the bridge's messages. It must not be used by
@@ -264,7 +263,8 @@ func (v *Verifier) purged(info *streamInfo, m Mark, seq uint64) error {
 	lost := v.lost(m, fmt.Sprintf("it was purged: it begins at sequence %d, and its limits do not explain the loss of sequence %d",
 		info.state.First, seq))
 	lost.To = info.state.First - 1
-	return errkind.Purged.Mark(lost)
+	lost.Err = ErrPurged
+	return lost
 }
 
 // VerifyMark checks that a stream is still the one that acknowledged the mark. Its last sequence must not be lower than the

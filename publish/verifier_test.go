@@ -11,7 +11,6 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
@@ -103,8 +102,8 @@ func TestLossIsReportedWithItsRange(t *testing.T) {
 				if !errors.As(err, &lost) || lost.From != tc.from || lost.To != tc.to || lost.Hint() == "" || lost.After.IsZero() {
 					t.Fatalf("got %v, want %d to %d", err, tc.from, tc.to)
 				}
-				if errkind.Purged.Is(err) != strings.HasPrefix(tc.name, "purged") {
-					t.Errorf("marked as a purge: %t", errkind.Purged.Is(err))
+				if errors.Is(err, ErrPurged) != strings.HasPrefix(tc.name, "purged") {
+					t.Errorf("marked as a purge: %t", errors.Is(err, ErrPurged))
 				}
 				t.Log(err)
 			})

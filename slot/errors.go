@@ -34,8 +34,14 @@ type RefusedError struct {
 	Fix string
 	// Err is the server's error, if there is one.
 	Err error
-
-	marks //nolint:unused // package errkind uses it
+	// Table names the outbox or feature table that is refused, if it is one.
+	Table string
+	// FixIsSQL is set if Fix is nothing but statements, and perhaps a comment after them.
+	FixIsSQL bool
+	// NoReplicaIdentity is set if UPDATE and DELETE of Table would fail in a publication.
+	NoReplicaIdentity bool
+	// SnapshotTooLarge is set if the snapshot of a new slot cannot be exported. Another attempt may succeed.
+	SnapshotTooLarge bool
 }
 
 func (e *RefusedError) Error() string { return fmt.Sprintf("check %s: %s", e.Check, e.Seen) }
@@ -98,8 +104,10 @@ type DriftError struct {
 	Err    error
 	// Overwrites is set if Fix replaces settings of the publication on which another reader may rely.
 	Overwrites bool
-
-	marks //nolint:unused // package errkind uses it
+	// FixIsSQL is set if Fix is nothing but statements.
+	FixIsSQL bool
+	// Excepted is set if the EXCEPT clause of a publication of all tables leaves a table out.
+	Excepted bool
 }
 
 func (e *DriftError) Error() string { return fmt.Sprintf("check %s: %s", e.Object, e.Seen) }

@@ -10,7 +10,6 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
-	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 )
 
 // EnsureFeatures is EnsurePublication for c.Features, a publication that must yield updates and deletes
@@ -63,7 +62,7 @@ func checkGenerated(ctx context.Context, conn *pgx.Conn, c Config) (stored bool,
 	}
 
 	const fails = " is part of its replica identity, and publication %s does not send it: the application's UPDATE and DELETE fail"
-	e := &RefusedError{Check: "table " + table, Fix: "set geometry: lookup for its outbox, and drop the table from publication " + c.Features}
+	e := refuseTable(table, "", "set geometry: lookup for its outbox, and drop the table from publication "+c.Features)
 	switch {
 	case virtual != "":
 		e.Seen = "its virtual column " + virtual + fmt.Sprintf(fails, c.Features)
@@ -77,9 +76,9 @@ func checkGenerated(ctx context.Context, conn *pgx.Conn, c Config) (stored bool,
 	default:
 		e.Seen = "its generated column " + unsent + fmt.Sprintf(fails, c.Features)
 		e.Fix = "ALTER PUBLICATION " + pgquote.Ident(c.Features) + " SET (" + sendStored + ")"
-		return stored, errkind.FixIsSQL.Mark(errkind.OnTable(table, e))
+		e.FixIsSQL = true
 	}
-	return stored, errkind.OnTable(table, e)
+	return stored, e
 }
 
 func quoteTables(tables []string) []string {
@@ -151,14 +150,16 @@ func checkIdentities(ctx context.Context, conn *pgx.Conn, name string, tables []
 	case err != nil:
 		return err
 	case listed:
-		return errkind.FixIsSQL.Mark(&DriftError{
+		return &DriftError{
 			Object: "publication " + name, Seen: "it has a column list for " + table + ", which can make the application's UPDATE and DELETE fail",
-			Overwrites: true,
-			Fix:        fmt.Sprintf("ALTER PUBLICATION %s DROP TABLE %s; ALTER PUBLICATION %[1]s ADD TABLE %[2]s", pgquote.Ident(name), pgquote.Table(table)),
-		})
+			Overwrites: true, FixIsSQL: true,
+			Fix: fmt.Sprintf("ALTER PUBLICATION %s DROP TABLE %s; ALTER PUBLICATION %[1]s ADD TABLE %[2]s", pgquote.Ident(name), pgquote.Table(table)),
+		}
 	}
 	seen := "it has no replica identity: in publication " + name + ", the application's UPDATE and DELETE fail"
 	fix := fmt.Sprintf("add a primary key, or ALTER TABLE %s REPLICA IDENTITY FULL, which writes the old row to the WAL with every change; "+
 		"if the table is already published and no other program reads it there, ALTER PUBLICATION %s DROP TABLE … unblocks the application until then", pgquote.Table(table), pgquote.Ident(name))
-	return errkind.NoReplicaIdentity.Mark(refuseTable(table, seen, fix))
+	e := refuseTable(table, seen, fix)
+	e.NoReplicaIdentity = true
+	return e
 }

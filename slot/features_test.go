@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
-	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
@@ -66,8 +65,8 @@ func TestFeaturesPublicationNeverBreaksUpdates(t *testing.T) {
 			err := ensureFeatures(t, c, true)
 			if !tc.fit {
 				wantRefused(t, err, "no replica identity", "REPLICA IDENTITY FULL")
-				if !errkind.NoReplicaIdentity.Is(err) || !strings.HasPrefix(errkind.Table(err), "public.features") {
-					t.Errorf("marked with table %q, as without identity: %t", errkind.Table(err), errkind.NoReplicaIdentity.Is(err))
+				if refused, _ := errors.AsType[*RefusedError](err); !refused.NoReplicaIdentity || !strings.HasPrefix(refused.Table, "public.features") {
+					t.Errorf("marked with table %q, as without identity: %t", refused.Table, refused.NoReplicaIdentity)
 				}
 			} else if err != nil {
 				t.Error(err)

@@ -7,8 +7,6 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
-
-	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 )
 
 // namedWriters is how many transactions the error of a large snapshot names.
@@ -39,10 +37,12 @@ func (c creation) explainLargeSnapshot(ctx context.Context, refusal error) error
 	if len(names) > 0 {
 		seen += "; the oldest that are open now: " + strings.Join(names, "; ")
 	}
-	return errkind.SnapshotTooLarge.Mark(&RefusedError{
+	return &RefusedError{
 		Check: "snapshot of slot " + c.cfg.Slot,
 		Seen:  seen,
 		Fix:   "pause the jobs that use a savepoint or an EXCEPTION block for each row, such as imports, until the slot is created. If the command has ended, run it again",
 		Err:   refusal,
-	})
+
+		SnapshotTooLarge: true,
+	}
 }

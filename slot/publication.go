@@ -11,7 +11,6 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
-	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 )
 
 // EnsurePublication checks that the publication yields every insert into the tables, under the
@@ -40,7 +39,7 @@ func ensureYield(ctx context.Context, conn *pgx.Conn, name string, tables []stri
 		return false, named("check the tables of publication "+name, classify(err, c))
 	}
 	err = checkPublication(ctx, conn, name, tables, publish, sql)
-	if create && errors.Is(err, errNoPublication) {
+	if create && errors.Is(err, ErrPublicationMissing) {
 		created, err = createPublication(ctx, conn, name, sql)
 		if err == nil {
 			err = checkPublication(ctx, conn, name, tables, publish, sql)
@@ -61,8 +60,8 @@ func named(doing string, err error) error {
 	return fmt.Errorf("%s: %w", doing, err)
 }
 
-// errNoPublication is wrapped by the DriftError of a missing publication.
-var errNoPublication = errors.New("no such publication")
+// ErrPublicationMissing is wrapped by the DriftError of a missing publication.
+var ErrPublicationMissing = errors.New("no such publication")
 
 // CreatePublicationSQL returns the statement that creates the publication. It has inserts only, so that the
 // application's own updates and deletes need no replica identity. It publishes partitions under their root's name.
@@ -99,12 +98,8 @@ func createPublication(ctx context.Context, conn *pgx.Conn, name, sql string) (c
 }
 
 // checkPublication returns a *DriftError for the first reason why the publication does not send these operations for all rows of the
-// tables. It changes nothing: create is the SQL that is shown as the fix for a missing publication. That error wraps errNoPublication.
+// tables. It changes nothing: create is the SQL that is shown as the fix for a missing publication. That error wraps ErrPublicationMissing.
 func checkPublication(ctx context.Context, conn *pgx.Conn, name string, tables []string, publish operations, create string) error {
-	drift := func(seen, fix string, err error) error {
-		return &DriftError{Object: "publication " + name, Seen: seen, Fix: fix, Err: err}
-	}
-
 	// wider keeps the operations that the publication sends now, because another reader may need them.
 	const query = `SELECT pubinsert AND (pubupdate AND pubdelete OR $2), pubviaroot, concat_ws(', ', 'insert',
 		CASE WHEN pubupdate OR NOT $2 THEN 'update' END, CASE WHEN pubdelete OR NOT $2 THEN 'delete' END, CASE WHEN pubtruncate THEN 'truncate' END)
@@ -119,13 +114,13 @@ func checkPublication(ctx context.Context, conn *pgx.Conn, name string, tables [
 		if publish == inserts {
 			fix += "; a slot that is older than the publication cannot use it"
 		}
-		return errkind.PublicationMissing.Mark(drift("it does not exist", fix, errNoPublication))
+		return &DriftError{Object: "publication " + name, Seen: "it does not exist", Fix: fix, Err: ErrPublicationMissing}
 	case err != nil:
 		return err
 	case !sends && publish == inserts:
-		return errkind.FixIsSQL.Mark(drift("it does not publish inserts", widen, nil))
+		return &DriftError{Object: "publication " + name, Seen: "it does not publish inserts", Fix: widen, FixIsSQL: true}
 	case !sends:
-		return errkind.FixIsSQL.Mark(drift("it does not publish inserts, updates and deletes", widen, nil))
+		return &DriftError{Object: "publication " + name, Seen: "it does not publish inserts, updates and deletes", Fix: widen, FixIsSQL: true}
 	}
 
 	published, err := publishedTables(ctx, conn, name)
@@ -141,10 +136,10 @@ func checkPublication(ctx context.Context, conn *pgx.Conn, name string, tables [
 			}
 			return notPublished(ctx, conn, name, table, root)
 		case filtered:
-			return errkind.FixIsSQL.Mark(&DriftError{
-				Object: "publication " + name, Seen: "it publishes only the rows of " + table + " with " + rowFilter(ctx, conn, name, table), Overwrites: true,
+			return &DriftError{
+				Object: "publication " + name, Seen: "it publishes only the rows of " + table + " with " + rowFilter(ctx, conn, name, table), Overwrites: true, FixIsSQL: true,
 				Fix: fmt.Sprintf("ALTER PUBLICATION %s DROP TABLE %s; ALTER PUBLICATION %[1]s ADD TABLE %[2]s", pgquote.Ident(name), pgquote.Table(table)),
-			})
+			}
 		}
 	}
 	return nil
@@ -163,8 +158,8 @@ func checkExcepted(ctx context.Context, conn *pgx.Conn, name, table string, tabl
 	if err != nil {
 		return err
 	}
-	e := &DriftError{Object: "publication " + name, Seen: "it does not publish " + table + ", because of its EXCEPT clause", Fix: fix, Overwrites: true}
-	return errkind.Excepted.Mark(errkind.FixIsSQL.Mark(e))
+	seen := "it does not publish " + table + ", because of its EXCEPT clause"
+	return &DriftError{Object: "publication " + name, Seen: seen, Fix: fix, Overwrites: true, FixIsSQL: true, Excepted: true}
 }
 
 // notPublished returns a *DriftError that says why the publication does not yield a table under its own name. root is the publication's
@@ -195,13 +190,13 @@ func notPublished(ctx context.Context, conn *pgx.Conn, name, table string, root 
 		fixes = append(fixes, fmt.Sprintf("ALTER PUBLICATION %s SET (publish_via_partition_root = false)", pgquote.Ident(name)))
 	}
 
-	e := &DriftError{Object: "publication " + name, Seen: "it does not publish " + table, Fix: strings.Join(fixes, "; ")}
+	e := &DriftError{Object: "publication " + name, Seen: "it does not publish " + table, Fix: strings.Join(fixes, "; "), FixIsSQL: true}
 	addingSuffices := !held && len(fixes) == 1
 	if !addingSuffices {
 		e.Overwrites = true
 		e.Seen += " under that name"
 	}
-	return errkind.FixIsSQL.Mark(e)
+	return e
 }
 
 // publishedTables returns the published tables by the name that the stream uses, and whether a row filter applies to each. PostgreSQL ignores the

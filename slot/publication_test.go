@@ -5,7 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
@@ -62,8 +61,8 @@ func TestIncompletePublicationIsDriftWithAWorkingFix(t *testing.T) {
 			t.Errorf("hint %q", Explain(err))
 		}
 		dropped := strings.HasPrefix(change, "DROP")
-		if errkind.PublicationMissing.Is(err) != dropped || errkind.FixIsSQL.Is(err) == dropped {
-			t.Errorf("%s: marked as missing: %t, as SQL: %t", name, errkind.PublicationMissing.Is(err), errkind.FixIsSQL.Is(err))
+		if errors.Is(err, ErrPublicationMissing) != dropped || drift.FixIsSQL == dropped {
+			t.Errorf("%s: marked as missing: %t, as SQL: %t", name, errors.Is(err, ErrPublicationMissing), drift.FixIsSQL)
 		}
 		fix := drift.Fix
 		if dropped {
@@ -120,8 +119,8 @@ func TestTablesThatCannotBePublishedAreRefused(t *testing.T) {
 		c.Tables = []string{"public.outbox", table}
 		_, err := ensure(t, c, true)
 		wantRefused(t, err, text, "")
-		if errkind.Table(err) != table || errkind.FixIsSQL.Is(err) != (text == "unlogged") {
-			t.Errorf("%s: marked with table %q, as SQL: %t", table, errkind.Table(err), errkind.FixIsSQL.Is(err))
+		if refused, _ := errors.AsType[*RefusedError](err); refused.Table != table || refused.FixIsSQL != (text == "unlogged") {
+			t.Errorf("%s: marked with table %q, as SQL: %t", table, refused.Table, refused.FixIsSQL)
 		}
 	}
 }

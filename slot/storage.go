@@ -8,7 +8,6 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
-	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 )
 
 // storage says where a table keeps its rows. Its fields are in the order of storageQuery.
@@ -65,25 +64,29 @@ func checkTables(ctx context.Context, conn *pgx.Conn, tables []string, areOutbox
 }
 
 // refuseTable returns the *RefusedError for a table.
-func refuseTable(table, seen, fix string) error {
-	return errkind.OnTable(table, &RefusedError{Check: "table " + table, Seen: seen, Fix: fix})
+func refuseTable(table, seen, fix string) *RefusedError {
+	return &RefusedError{Check: "table " + table, Seen: seen, Fix: fix, Table: table}
 }
 
 // checkLogged refuses anything but a table whose rows all reach the WAL.
 func (s storage) checkLogged() error {
 	refuse := func(seen, fix string) error { return refuseTable(s.Table, seen, fix) }
+	unlogged := func(seen, part string) error {
+		e := refuseTable(s.Table, seen, "ALTER TABLE "+pgquote.Table(part)+" SET LOGGED")
+		e.FixIsSQL = true
+		return e
+	}
 	switch {
 	case s.Kind == "":
 		return refuse("it does not exist", "create it (tidegate migrate up --url OWNER_URL), or correct its name in outboxes")
 	case s.Kind != "r" && s.Kind != "p":
 		return refuse("it is no table", "name the table itself in outboxes")
 	case s.Persistence == "u":
-		return errkind.FixIsSQL.Mark(refuse("it is unlogged: its rows never reach the WAL", "ALTER TABLE "+pgquote.Table(s.Table)+" SET LOGGED"))
+		return unlogged("it is unlogged: its rows never reach the WAL", s.Table)
 	case s.Persistence != "p":
 		return refuse("it is temporary", "name a permanent table in outboxes")
 	case s.Kind == "p" && s.Unlogged != "":
-		seen := "its partition " + s.Unlogged + " is unlogged: rows in it never reach the WAL"
-		return errkind.FixIsSQL.Mark(refuse(seen, "ALTER TABLE "+pgquote.Table(s.Unlogged)+" SET LOGGED"))
+		return unlogged("its partition "+s.Unlogged+" is unlogged: rows in it never reach the WAL", s.Unlogged)
 	}
 	return nil
 }

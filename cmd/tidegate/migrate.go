@@ -15,7 +15,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
-	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
@@ -313,9 +312,9 @@ func explainMigration(err error) error {
 		e.Hint = "run this command with the newer tidegate; nothing was changed"
 	case pg != nil && (pg.Code == "0A000" || pg.Code == "58P01"):
 		e.Hint = "install PostGIS on the database server, such as: apt-get install postgresql-15-postgis-3"
-	case pg != nil && pg.Code == pgerr.InsufficientPrivilege && errkind.NoPostGIS.Is(err):
+	case pg != nil && pg.Code == pgerr.InsufficientPrivilege && errors.As(err, new(migrations.CreatePostGISError)):
 		e.Hint = installPostGIS
-	case namesGrant(pg) && errkind.OnlyLooks.Is(err):
+	case namesGrant(pg) && errors.As(err, new(migrations.NotOwnerError)):
 		e.Hint = "run it as the owner of the database, with --url. If this role only has to see that no migration is pending: " + pg.Hint
 	case namesGrant(pg):
 		e.Hint = pg.Hint

@@ -12,7 +12,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/pg/sqlcaution"
-	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -41,7 +40,7 @@ func report(errs *screen.Screen, err error, args []string) {
 		errs.Advice(screen.Bad, "tidegate: ", text)
 	}
 	printHint(errs, maskArguments(exitcode.Hint(err), args))
-	if _, is := errors.AsType[*slot.DriftError](err); is && errkind.FixIsSQL.Is(err) {
+	if drift, is := errors.AsType[*slot.DriftError](err); is && drift.FixIsSQL {
 		errs.Labelled(screen.Plain, "  role: ", "the SQL needs the owner of the publication and of its tables")
 	}
 }

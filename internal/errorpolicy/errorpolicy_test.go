@@ -17,7 +17,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/pg/wire"
-	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
@@ -87,7 +86,7 @@ func TestErrorsAreRetriedOrHaveTheirExitCode(t *testing.T) {
 func TestRunningBridgeWaitsForASubjectButNotForOtherSettings(t *testing.T) {
 	var p Policy
 	p.Running()
-	if err := p.Fatal(FromNATS(errkind.SubjectMissing.Mark(&publish.StreamError{Stream: "OUTBOX"}))); err != nil {
+	if err := p.Fatal(FromNATS(&publish.StreamError{Stream: "OUTBOX", LacksSubject: true})); err != nil {
 		t.Errorf("a missing subject ends the bridge: %v", err)
 	}
 	if p.Fatal(FromNATS(&publish.StreamError{Stream: "OUTBOX"})) == nil {

@@ -13,7 +13,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/pg/wire"
-	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -121,7 +120,7 @@ func mayPassInNATS(err error) bool {
 	case is[*publish.RefusedError](err), is[*publish.CheckpointError](err), reason == publish.ReasonLost, reason == publish.ReasonPermission:
 		return false
 	case errors.As(err, &stream): // without a cause, the stream's settings are unfit
-		return stream.Err != nil || errkind.SubjectMissing.Is(err)
+		return stream.Err != nil || stream.LacksSubject
 	}
 	return isAnswerOfNATS(err)
 }

@@ -12,7 +12,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
-	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
@@ -157,7 +156,7 @@ func (l *LostRecords) checkStreamRecord(ctx context.Context, src *source.Source,
 	case s == nil:
 		history.SetLostRange(lost, r.Fingerprint, r.Mark.Seq)
 	}
-	if errkind.Purged.Is(err) {
+	if errors.Is(err, publish.ErrPurged) {
 		l.Purged = append(l.Purged, name)
 	}
 	end, err := endOf(ctx, conn, name, subjects)

@@ -10,7 +10,6 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
-	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -105,7 +104,7 @@ func TestTheNextSessionFindsAPurgeDuringTheFirstBatch(t *testing.T) {
 			endSession(c)
 
 			c.reopen(name)
-			if err := c.check(t.Context(), c.stream, true); !errkind.Purged.Is(err) {
+			if err := c.check(t.Context(), c.stream, true); !errors.Is(err, publish.ErrPurged) {
 				t.Errorf("got %v, want a purge", err)
 			}
 		})

@@ -2,14 +2,17 @@ package lookup
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgcompare"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
-	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/text/pinned"
 )
+
+// ErrNoPostGIS is wrapped by the error of a look-up in a database without that extension.
+var ErrNoPostGIS = errors.New("the database has no PostGIS")
 
 // catalog is what the statements need from the server's catalog.
 type catalog struct {
@@ -32,7 +35,7 @@ func (s *session) describe(ctx context.Context, q statementKey) (catalog, error)
 	if c.postgis == "" {
 		return c, &exitcode.Error{
 			Code: exitcode.Postgres,
-			Err:  errkind.NoPostGIS.Mark(fmt.Errorf("look up %s: the database has no PostGIS", t.Table)),
+			Err:  fmt.Errorf("look up %s: %w", t.Table, ErrNoPostGIS),
 			Hint: "run in that database: CREATE EXTENSION postgis",
 		}
 	}

@@ -1,6 +1,7 @@
 package lookup_test
 
 import (
+	"errors"
 	"fmt"
 	"net/url"
 	"os"
@@ -11,7 +12,6 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/geo/lookup"
 	"github.com/tidegate-cdc/tidegate/internal/geometry"
-	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
@@ -84,8 +84,8 @@ func TestPermanentErrorEndsTheBatchWithAHint(t *testing.T) {
 			if exitcode.Hint(err) == "" {
 				t.Error("no hint")
 			}
-			if errkind.NoPostGIS.Is(err) != (tt.name == "no PostGIS") {
-				t.Errorf("marked as without PostGIS: %t", errkind.NoPostGIS.Is(err))
+			if errors.Is(err, ErrNoPostGIS) != (tt.name == "no PostGIS") {
+				t.Errorf("marked as without PostGIS: %t", errors.Is(err, ErrNoPostGIS))
 			}
 			if sql := regexp.MustCompile(`(ALTER ROLE|CREATE EXTENSION) [^,]*`).FindString(exitcode.Hint(err)); sql != "" {
 				f.exec(strings.ReplaceAll(sql, "…", tt.role))

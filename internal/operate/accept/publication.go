@@ -9,7 +9,6 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
-	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
@@ -28,9 +27,9 @@ func (a *Acceptance) checkDrift(ctx context.Context, cp *publish.Checkpoint) (*h
 
 	c := a.source.Slot
 	fix := incident.Statement{SQL: unfit.Fix, Why: unfit.Error(), Overwrites: unfit.Overwrites}
-	if errkind.PublicationMissing.Is(err) {
+	if errors.Is(err, slot.ErrPublicationMissing) {
 		fix.SQL = slot.CreatePublicationSQL(c.Publication, c.Tables)
-	} else if !errkind.FixIsSQL.Is(err) {
+	} else if !unfit.FixIsSQL {
 		return nil, nil, err
 	}
 	a.refuse(err)

@@ -11,7 +11,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
-	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -114,7 +113,7 @@ func (a *Acceptance) checkStream(ctx context.Context, st *publish.Stream, cp *pu
 
 	if lost, isLost := errors.AsType[*publish.LostError](err); isLost {
 		f.Lost = lost
-		f.Purged = errkind.Purged.Is(err)
+		f.Purged = errors.Is(err, publish.ErrPurged)
 
 		// The new checkpoint needs the fingerprint of the stream as it is now.
 		watch = st.NewVerifier(publish.Fingerprint{})

@@ -9,7 +9,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
-	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/tables/catalog"
 	"github.com/tidegate-cdc/tidegate/slot"
@@ -33,7 +32,7 @@ func checkChanges(ctx context.Context, f *Facts) (all []Finding) {
 // changes judges the i-th table: whether run accepts it, whether its changes are published, and what its messages lack.
 func (f *Facts) changes(ctx context.Context, i int, o *source.Outbox) Finding {
 	if refused, is := errors.AsType[*slot.RefusedError](o.Refused); is {
-		if errkind.Unprepared.Is(o.Refused) {
+		if errors.As(o.Refused, new(catalog.UnpreparedError)) {
 			return f.unprepared(ctx, o, refused.Seen)
 		}
 		return refusedTable(refused)

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/tables/catalog"
 	"github.com/tidegate-cdc/tidegate/slot"
@@ -14,7 +13,7 @@ import (
 
 // refusedTable returns the finding for a table that run refuses.
 func refusedTable(refused *slot.RefusedError) Finding {
-	return found(Fail, refused.Seen, stepsOf(refused.Fix, errkind.FixIsSQL.Is(refused))...)
+	return found(Fail, refused.Seen, stepsOf(refused.Fix, refused.FixIsSQL)...)
 }
 
 // unprepared returns the finding for a table that lacks its replica identity, a grant, or its place in the publication. The fix has all of

@@ -2,6 +2,7 @@ package doctor
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -10,7 +11,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/pg/privilege"
-	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
@@ -65,7 +65,7 @@ func (f *Facts) features(ctx context.Context, i int, o *source.Outbox) Finding {
 			seeEverything(f.database.role))
 	case len(missing) > 0:
 		return found(Fail, fmt.Sprintf("role %s may not read it", f.database.role), granting(missing)...)
-	case errkind.NoPostGIS.Is(err):
+	case errors.Is(err, lookup.ErrNoPostGIS):
 		return found(Fail, "the database has no PostGIS", step(SQL, "CREATE EXTENSION postgis"))
 	case !t.exists && len(t.columns) == 0: // a view has only columns
 		return noTable(name, "the table does not exist", fmt.Sprintf("outboxes[%d].feature.table", i))

@@ -8,7 +8,6 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/pg/sqlcaution"
-	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -37,7 +36,7 @@ func (f *Facts) following(ctx context.Context) []Finding {
 	case err == nil:
 		return one(ok("publication %s includes all changes of the feature tables", name))
 	case errors.As(err, &refused):
-		return one(found(Fail, refused.Seen, followingFix(err, refused.Fix)...).of(cmp.Or(errkind.Table(err), refused.Check)))
+		return one(found(Fail, refused.Seen, followingFix(refused)...).of(cmp.Or(refused.Table, refused.Check)))
 	case !errors.As(err, &drift):
 		return one(couldNotCheck("publication "+name, err))
 	}
@@ -53,11 +52,11 @@ func (f *Facts) following(ctx context.Context) []Finding {
 
 // followingFix returns the fix for a feature table whose changes cannot be followed. A missing replica identity can be
 // fixed at once.
-func followingFix(refusal error, fix string) []Step {
-	if !errkind.NoReplicaIdentity.Is(refusal) {
-		return stepsOf(fix, errkind.FixIsSQL.Is(refusal))
+func followingFix(refused *slot.RefusedError) []Step {
+	if !refused.NoReplicaIdentity {
+		return stepsOf(refused.Fix, refused.FixIsSQL)
 	}
-	table := errkind.Table(refusal)
+	table := refused.Table
 	return []Step{
 		step(Do, "give %s a primary key. If it cannot have one, run the next statement instead: every change then writes the whole old row to the WAL. %s",
 			table, sqlcaution.FullBlocksUpdates),

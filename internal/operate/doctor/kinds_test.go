@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
+	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 func TestChecksThatWaitForTheSameThingShareALine(t *testing.T) {
@@ -22,17 +22,17 @@ func TestChecksThatWaitForTheSameThingShareALine(t *testing.T) {
 }
 
 func TestStepsFollowTheKindOfARefusal(t *testing.T) {
-	refusal := func() error { return errkind.OnTable("public.t", errors.New("refused")) }
 	for name, c := range map[string]struct {
-		err  error
+		err  slot.RefusedError
 		want []Kind
 	}{
-		"advice":              {refusal(), []Kind{Do}},
-		"SQL":                 {errkind.FixIsSQL.Mark(refusal()), []Kind{SQL, SQL}},
-		"no replica identity": {errkind.NoReplicaIdentity.Mark(refusal()), []Kind{Do, SQL}},
+		"advice":              {slot.RefusedError{}, []Kind{Do}},
+		"SQL":                 {slot.RefusedError{FixIsSQL: true}, []Kind{SQL, SQL}},
+		"no replica identity": {slot.RefusedError{NoReplicaIdentity: true}, []Kind{Do, SQL}},
 	} {
 		var got []Kind
-		for _, s := range followingFix(c.err, "SELECT 1; SELECT 2") {
+		c.err.Table, c.err.Fix = "public.t", "SELECT 1; SELECT 2"
+		for _, s := range followingFix(&c.err) {
 			got = append(got, s.Kind)
 		}
 		if !slices.Equal(got, c.want) {

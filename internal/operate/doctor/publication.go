@@ -13,7 +13,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
-	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/text/units"
 	"github.com/tidegate-cdc/tidegate/slot"
@@ -99,7 +98,7 @@ func (f *Facts) insertsFinding(ctx context.Context, table string) Finding {
 		_, err = slot.EnsurePublication(ctx, f.sql, f.slot.Publication, []string{table}, false)
 	}
 	if drift, is := errors.AsType[*slot.DriftError](err); is {
-		if errkind.Excepted.Is(err) {
+		if drift.Excepted {
 			drift.Fix = cmp.Or(f.endExceptions(ctx), drift.Fix)
 		}
 		fix := f.sparingUpdates(ctx, table, f.driftFix("slot.publication", drift))

@@ -15,7 +15,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/operate/capability"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
-	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/text/units"
 	"github.com/tidegate-cdc/tidegate/migrations"
@@ -49,7 +48,7 @@ func (f *Facts) publishable(ctx context.Context, name string) Finding {
 	if t := f.tables[name]; t == nil || len(t.columns) == 0 {
 		return noTable(name, refused.Seen, "outboxes[].table")
 	}
-	return found(Fail, refused.Seen, stepsOf(refused.Fix, errkind.FixIsSQL.Is(err))...)
+	return found(Fail, refused.Seen, stepsOf(refused.Fix, refused.FixIsSQL)...)
 }
 
 // noTable returns the finding for a missing table. If tidegate's migrations create a table of this name, the fix is to

@@ -13,7 +13,6 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgjson"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
-	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -31,10 +30,10 @@ func ReadShape(ctx context.Context, q outboxsql.Querier, name string, columns, k
 		return nil, err
 	}
 	if err := r.checkIdentity(s); err != nil {
-		return nil, errkind.Unprepared.Mark(err)
+		return nil, UnpreparedError{err}
 	}
 	if err := r.checkAccess(s); err != nil {
-		return nil, errkind.Unprepared.Mark(err)
+		return nil, UnpreparedError{err}
 	}
 	if r.Hidden {
 		return nil, r.refuseWithSQL("row security may hide rows from role "+r.Role+", while the slot sends all of them", "ALTER ROLE "+r.Role+" BYPASSRLS;")
@@ -152,13 +151,18 @@ func (r *Relation) Shape(ctx context.Context, q outboxsql.Querier, columns, key 
 // lockTimeout begins every fix that locks a table. The application's statements queue behind a lock that is waited for.
 const lockTimeout = "SET lock_timeout = '2s';"
 
+// UnpreparedError wraps the refusal of a table that lacks its replica identity or a grant.
+type UnpreparedError struct{ error }
+
+func (e UnpreparedError) Unwrap() error { return e.error }
+
 func (r *Relation) refuse(seen, fix string) error {
 	return &slot.RefusedError{Check: "table " + r.Name, Seen: seen, Fix: fix}
 }
 
 // refuseWithSQL is refuse for a fix that can be run as it is.
 func (r *Relation) refuseWithSQL(seen, sql string) error {
-	return errkind.FixIsSQL.Mark(r.refuse(seen, sql))
+	return &slot.RefusedError{Check: "table " + r.Name, Seen: seen, Fix: sql, FixIsSQL: true}
 }
 
 // alter returns the SQL that applies an action to quoted tables.

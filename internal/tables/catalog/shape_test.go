@@ -9,7 +9,6 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/operate/grants"
-	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/tables/catalog"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/slot"
@@ -87,7 +86,7 @@ func TestUnsafeTableIsRefusedWithTheSQLThatFixesIt(t *testing.T) {
 			if !errors.As(err, &refused) || !strings.Contains(refused.Seen, c.seen) || refused.Fix == "" {
 				t.Fatalf("got %v", err)
 			}
-			if isSQL := !c.advice && sqlOf(t, refused.Fix, c.key) == refused.Fix; errkind.FixIsSQL.Is(err) != isSQL {
+			if isSQL := !c.advice && sqlOf(t, refused.Fix, c.key) == refused.Fix; refused.FixIsSQL != isSQL {
 				t.Errorf("%s: marked as SQL: %t", refused.Fix, !isSQL)
 			}
 			if c.advice {

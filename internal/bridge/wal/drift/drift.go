@@ -20,7 +20,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
-	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -197,7 +196,7 @@ func (m *Monitor) compare(ctx context.Context, sql *pgx.Conn, now *slot.Catalog)
 	switch {
 	case len(m.source.Slot.Tables) == 0 && errors.As(err, &missing):
 		fix := missing.Fix
-		if errkind.PublicationMissing.Is(err) { // without the warning about the slot, which no outbox needs
+		if errors.Is(err, slot.ErrPublicationMissing) { // without the warning about the slot, which no outbox needs
 			fix = slot.CreatePublicationSQL(m.source.Slot.Publication, nil)
 		}
 		return fmt.Errorf("check %s: %s: %w; to fix it: %s", missing.Object, missing.Seen, errorpolicy.ErrNoPublication, fix)

@@ -21,7 +21,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/ordered"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
-	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/owner"
@@ -405,7 +404,7 @@ func (s *Session) publish(ctx context.Context, start func(func(context.Context) 
 	saveErr := s.finalCheckpoint(err)
 	closeErr := s.acks.Close()
 	err = errors.Join(err, saveErr, closeErr)
-	if errkind.Purged.Is(err) && s.connected() {
+	if errors.Is(err, publish.ErrPurged) && s.connected() {
 		s.recordPurge()
 	}
 	s.dropUnanswered()

@@ -2,6 +2,7 @@ package start
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -9,7 +10,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
 	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
-	"github.com/tidegate-cdc/tidegate/internal/process/errkind"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/retry"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -77,7 +77,7 @@ func (s *Starter) createWithRetries(ctx context.Context, export bool) (*slot.Cre
 	deadline := time.Now().Add(slot.DefaultCreateTimeout)
 	for attempt := 1; ; attempt++ {
 		created, err := slot.CreateSlot(ctx, at, export)
-		if !errkind.SnapshotTooLarge.Is(err) || time.Now().After(deadline) {
+		if refused, is := errors.AsType[*slot.RefusedError](err); !is || !refused.SnapshotTooLarge || time.Now().After(deadline) {
 			return created, err
 		}
 
