@@ -6,6 +6,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -26,7 +27,7 @@ func Cause(err error) string {
 	case pgsession.IsStandby(err):
 		return "postgres_standby"
 	case pgsession.IsLockTimeout(err):
-		return "postgres_lock"
+		return health.CausePostgresLock
 	case errors.Is(err, ErrHeldUp):
 		return "postgres_slow"
 	case kvrecord.Damage(err) != nil:

@@ -5,11 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"strings"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
-	"github.com/tidegate-cdc/tidegate/internal/text/pinned"
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
 )
 
 // timeLimit cancels a batch after batchTimeout. The limit is extended while the batch makes progress in searching the stream
@@ -72,12 +71,12 @@ func (w *worker) whyOverdue() error {
 	if w.lookup == nil {
 		return errUnknownOutcome
 	}
-	if why, waiting := w.lookup.Waiting(); waiting {
+	if wait, waiting := w.lookup.Waiting(); waiting {
 		cause := errorpolicy.ErrLookupFails
-		if strings.HasPrefix(why, pinned.LookupLocked) {
+		if wait.Cause == health.CausePostgresLock {
 			cause = errorpolicy.ErrHeldUp
 		}
-		return fmt.Errorf("look up geometries: %w: %s", cause, why)
+		return fmt.Errorf("look up geometries: %w: %s", cause, wait.Why)
 	}
 	if w.preparer.LookingUp() {
 		return nil

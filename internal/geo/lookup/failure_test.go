@@ -84,8 +84,8 @@ func TestPermanentErrorEndsTheBatchWithAHint(t *testing.T) {
 			if exitcode.Hint(err) == "" {
 				t.Error("no hint")
 			}
-			if errors.Is(err, ErrNoPostGIS) != (tt.name == "no PostGIS") {
-				t.Errorf("marked as without PostGIS: %t", errors.Is(err, ErrNoPostGIS))
+			if errors.Is(err, lookup.ErrNoPostGIS) != (tt.name == "no PostGIS") {
+				t.Errorf("marked as without PostGIS: %t", errors.Is(err, lookup.ErrNoPostGIS))
 			}
 			if sql := regexp.MustCompile(`(ALTER ROLE|CREATE EXTENSION) [^,]*`).FindString(exitcode.Hint(err)); sql != "" {
 				f.exec(strings.ReplaceAll(sql, "…", tt.role))
@@ -140,8 +140,8 @@ func TestBatchIsRepeatedAfterAServerRestart(t *testing.T) {
 	}, "the batch is running")
 	pg.Stop(t, testkit.Immediate)
 	testkit.Eventually(t, patience, func() bool {
-		cause, waiting := f.lookup.Waiting()
-		return waiting && strings.HasPrefix(cause, "geometry look-up: ") && !strings.Contains(cause, "127.0.0.1")
+		wait, waiting := f.lookup.Waiting()
+		return waiting && strings.HasPrefix(wait.Why, "geometry look-up: ") && !strings.Contains(wait.Why, "127.0.0.1")
 	}, "the cause of the wait is reported")
 	pg.Start(t)
 	if err := <-done; err != nil {
@@ -169,8 +169,8 @@ func TestSessionThatLocksTheTableIsNamed(t *testing.T) {
 	go func() { done <- f.lookup.Batch(t.Context(), []*lookup.Row{row}) }()
 	want := fmt.Sprintf("public.features is locked by pid %d", locker.PgConn().PID())
 	testkit.Eventually(t, patience, func() bool {
-		cause, _ := f.lookup.Waiting()
-		return strings.Contains(cause, want)
+		wait, _ := f.lookup.Waiting()
+		return strings.Contains(wait.Why, want)
 	}, "the cause of the wait is reported")
 	if _, err := locker.Exec(t.Context(), "COMMIT"); err != nil {
 		t.Fatal(err)
@@ -187,8 +187,8 @@ func TestLookupWaitsUntilAStandbyIsPromoted(t *testing.T) {
 	done := make(chan error, 1)
 	go func() { done <- f.lookup.Batch(t.Context(), []*lookup.Row{f.row("1", "1")}) }()
 	testkit.Eventually(t, patience, func() bool {
-		cause, _ := f.lookup.Waiting()
-		return strings.Contains(cause, "is a standby")
+		wait, _ := f.lookup.Waiting()
+		return strings.Contains(wait.Why, "is a standby")
 	}, "the cause of the wait is reported")
 	testkit.Exec(t, f.url, "SELECT pg_promote()")
 	if err := <-done; err != nil {

@@ -27,6 +27,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/buffers"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/process/waitlimit"
 	"github.com/tidegate-cdc/tidegate/internal/text/pinned"
 	"github.com/tidegate-cdc/tidegate/slot"
@@ -105,7 +106,7 @@ type Lookup struct {
 	asked     []*Row // rows of the last batch that need a server
 	pending   []*Row
 	reach     int // how many rows Next may ask for
-	cause     atomic.Pointer[string]
+	wait      atomic.Pointer[Wait]
 	// failure is the error that the last Next was retrying when it ended; nil if there was none.
 	failure error
 	// planLifetime is how long a session relies on a plan.
@@ -185,15 +186,22 @@ func (l *Lookup) Close() {
 	}
 }
 
+// Wait is what a row waits for in PostgreSQL.
+type Wait struct {
+	Why string
+	// Cause is health.CauseCommitWaits, health.CausePostgresLock or "".
+	Cause string
+}
+
 // Waiting returns what Next is waiting for, and whether it is waiting at all.
-func (l *Lookup) Waiting() (string, bool) {
-	if c := l.cause.Load(); c != nil {
+func (l *Lookup) Waiting() (Wait, bool) {
+	if c := l.wait.Load(); c != nil {
 		return *c, true
 	}
 	if l.replica != nil {
 		return l.replica.Waiting()
 	}
-	return "", false
+	return Wait{}, false
 }
 
 // Failure returns the error that the last Next was retrying when its context ended. It is nil if no attempt had failed.
@@ -286,7 +294,7 @@ func (l *Lookup) refreshSnapshot(ctx context.Context, rows []*Row) {
 // transient errors. On a replica it returns them, so that the primary answers instead. A fatal error on an older connection is tried once
 // more on a new one, and then returned. It also ends with the cause of ctx, or with a *waitError: see hasWaitedEnough.
 func (l *Lookup) fillWithRetries(ctx context.Context, rows []*Row, room int) error {
-	defer l.cause.Store(nil)
+	defer l.wait.Store(nil)
 	l.pending = append(l.pending[:0], rows...)
 	unreachable, invisible := newBackoff(50*time.Millisecond), newBackoff(time.Millisecond)
 	began := time.Now()
@@ -316,22 +324,22 @@ func (l *Lookup) fillWithRetries(ctx context.Context, rows []*Row, room int) err
 			l.disconnect()
 			return err
 		default:
-			cause := "geometry look-up: " + brief(err)
+			wait := Wait{Why: "geometry look-up: " + brief(err)}
 			if pgerr.Is(err, pgerr.QueryCanceled) {
-				cause = "geometry look-up: PostGIS has not answered in time"
+				wait.Why = "geometry look-up: PostGIS has not answered in time"
 			}
 			if pgerr.Is(err, pgerr.LockNotAvailable) {
-				cause = pinned.LookupLocked + l.session.lockHolder(ctx)
+				wait = Wait{pinned.LookupLocked + l.session.lockHolder(ctx), health.CausePostgresLock}
 			}
 			l.disconnect()
-			l.failure = &waitError{cause, err}
+			l.failure = &waitError{wait.Why, err}
 			if hasWaitedEnough(ctx, began, err) {
 				return l.failure
 			}
-			if before, _ := l.Waiting(); before != cause && pgsession.IsFull(err) {
+			if before, _ := l.Waiting(); before != wait && pgsession.IsFull(err) {
 				l.log.Warn("no connection is free for geometry look-ups; retrying", "error", brief(err), "hint", slot.Explain(err))
 			}
-			l.waitFor(cause)
+			l.waitFor(wait)
 			err = unreachable.wait(ctx)
 		}
 		if err != nil {
@@ -404,17 +412,17 @@ func partition(rows []*Row) int {
 // explainInvisible records why the commit of xid is not visible yet, as far as this role may see.
 func (l *Lookup) explainInvisible(ctx context.Context, xid uint32) {
 	if _, already := l.Waiting(); !already { // usually over within milliseconds: not worth a query
-		l.waitFor(invisible(xid))
+		l.waitFor(Wait{invisible(xid), health.CauseCommitWaits})
 		return
 	}
-	l.waitFor(l.session.whyInvisible(ctx, xid))
+	l.waitFor(Wait{l.session.whyInvisible(ctx, xid), health.CauseCommitWaits})
 }
 
-func (l *Lookup) waitFor(cause string) {
-	if now, waiting := l.Waiting(); !waiting || now != cause {
-		l.log.Debug("look-up is waiting", "cause", cause)
+func (l *Lookup) waitFor(wait Wait) {
+	if now, waiting := l.Waiting(); !waiting || now != wait {
+		l.log.Debug("look-up is waiting", "cause", wait.Why)
 	}
-	l.cause.Store(&cause)
+	l.wait.Store(&wait)
 }
 
 func (l *Lookup) disconnect() {

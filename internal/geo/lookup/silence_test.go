@@ -50,8 +50,8 @@ func TestSilentServerIsReportedAndRetried(t *testing.T) {
 	row := f.row("1", "1")
 	go func() { done <- f.lookup.Batch(t.Context(), []*lookup.Row{row}) }()
 	testkit.Eventually(t, patience, func() bool {
-		cause, waiting := f.lookup.Waiting()
-		return waiting && strings.Contains(cause, "PostgreSQL does not respond")
+		wait, waiting := f.lookup.Waiting()
+		return waiting && strings.Contains(wait.Why, "PostgreSQL does not respond")
 	}, "the cause of the wait is reported")
 	proxy.Refuse() // otherwise a connection attempt would last until its own timeout
 	proxy.Heal()

@@ -75,8 +75,8 @@ func TestLookupWaitsForASynchronousCommit(t *testing.T) {
 	want := fmt.Sprintf("commit of xid %d waits for a synchronous standby", xid)
 	for _, l := range []*lookup.Lookup{f.lookup, alone} {
 		testkit.Eventually(t, patience, func() bool {
-			cause, waiting := l.Waiting()
-			return waiting && cause == want
+			wait, waiting := l.Waiting()
+			return waiting && wait.Why == want
 		}, "the reported cause of the wait is: %s", want)
 	}
 	select {
@@ -102,8 +102,8 @@ func TestLookupWaitsForASynchronousCommit(t *testing.T) {
 			t.Errorf("feature %s: status %q", rows[i].ID, rows[i].Feature.Status)
 		}
 	}
-	if cause, waiting := f.lookup.Waiting(); waiting {
-		t.Errorf("still waiting: %s", cause)
+	if wait, waiting := f.lookup.Waiting(); waiting {
+		t.Errorf("still waiting: %s", wait.Why)
 	}
 }
 
@@ -119,8 +119,8 @@ func TestWaitForAStandbyIsGuessedWithoutPrivileges(t *testing.T) {
 	done := make(chan error, 1)
 	go func() { done <- reader.Batch(t.Context(), []*lookup.Row{row}) }()
 	testkit.Eventually(t, patience, func() bool {
-		cause, _ := reader.Waiting()
-		return strings.HasSuffix(cause, "it may wait for a synchronous standby")
+		wait, _ := reader.Waiting()
+		return strings.HasSuffix(wait.Why, "it may wait for a synchronous standby")
 	}, "a possible cause of the wait is reported")
 	release()
 	for _, c := range []<-chan error{committed, done} {

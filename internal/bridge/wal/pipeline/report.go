@@ -43,8 +43,8 @@ func (s *Session) report(now time.Time) {
 		h.Clear(health.ProblemPublish)
 	}
 
-	if why, waiting := s.transformer.waiting(); waiting {
-		h.Report(health.ProblemLookup, why)
+	if wait, waiting := s.transformer.waiting(); waiting {
+		h.Report(health.ProblemLookup, wait.Why)
 	} else {
 		h.Clear(health.ProblemLookup)
 	}

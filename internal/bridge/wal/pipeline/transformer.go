@@ -7,6 +7,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
+	"github.com/tidegate-cdc/tidegate/internal/geo/lookup"
 )
 
 // transformer is the goroutine that prepares rows, between the receiver and the loop. Rows keep their order.
@@ -77,9 +78,9 @@ func (t *transformer) passVisible(ctx context.Context, items []inflight.Item) er
 }
 
 // waiting returns for what in PostgreSQL the transformer waits, and whether it does. Any goroutine may call it.
-func (t *transformer) waiting() (why string, waits bool) {
-	if why, waits = t.visibility.waiting(); waits || t.Lookup == nil {
-		return why, waits
+func (t *transformer) waiting() (wait lookup.Wait, waits bool) {
+	if wait, waits = t.visibility.waiting(); waits || t.Lookup == nil {
+		return wait, waits
 	}
 	return t.Lookup.Waiting()
 }

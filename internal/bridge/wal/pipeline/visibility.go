@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 	"github.com/tidegate-cdc/tidegate/internal/geo/lookup"
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/text/pinned"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -30,8 +31,8 @@ type visibility struct {
 	// since is when the first row that cannot go on began to wait. It is zero while no row waits.
 	since  time.Time
 	logged bool
-	// why says why that row waits. It is nil until reportWaitAfter has passed. Any goroutine may read it.
-	why atomic.Pointer[string]
+	// wait says why that row waits. It is nil until reportWaitAfter has passed. Any goroutine may read it.
+	wait atomic.Pointer[lookup.Wait]
 }
 
 const (
@@ -53,7 +54,7 @@ func (v *visibility) passable(ctx context.Context, items []inflight.Item) int {
 	}
 	v.since = time.Time{}
 	v.logged = false
-	v.why.Store(nil)
+	v.wait.Store(nil)
 	return n
 }
 
@@ -109,16 +110,16 @@ func (v *visibility) explain(xid uint32, err error) {
 	if time.Since(v.since) < reportWaitAfter {
 		return
 	}
-	why := fmt.Sprintf(pinned.CommitWaits+" %d waits for a synchronous standby", xid)
+	wait := lookup.Wait{Why: fmt.Sprintf(pinned.CommitWaits+" %d waits for a synchronous standby", xid), Cause: health.CauseCommitWaits}
 	hint := "start the standby, or remove it from synchronous_standby_names"
 	if err != nil {
-		why = "synchronous_standby_names is set, so events wait until their commits are known to be visible: " + err.Error()
+		wait = lookup.Wait{Why: "synchronous_standby_names is set, so events wait until their commits are known to be visible: " + err.Error()}
 		hint = "run tidegate doctor"
 	}
-	v.why.Store(&why)
+	v.wait.Store(&wait)
 	if !v.logged {
 		v.logged = true
-		v.log.Warn("events wait until their commit is visible", "reason", why, "hint", hint)
+		v.log.Warn("events wait until their commit is visible", "reason", wait.Why, "hint", hint)
 	}
 }
 
@@ -128,9 +129,9 @@ func (v *visibility) delay() time.Duration {
 }
 
 // waiting returns why a row has been waiting for long, and whether one has.
-func (v *visibility) waiting() (why string, waits bool) {
-	if p := v.why.Load(); p != nil {
+func (v *visibility) waiting() (lookup.Wait, bool) {
+	if p := v.wait.Load(); p != nil {
 		return *p, true
 	}
-	return "", false
+	return lookup.Wait{}, false
 }

@@ -83,8 +83,8 @@ func TestAWaitForACommitIsReportedUntilItEnds(t *testing.T) {
 		try := func(passes int, want string) {
 			t.Helper()
 			n := v.passable(t.Context(), rowsOf(12))
-			if why, waits := v.waiting(); n != passes || waits != (want != "") || !strings.Contains(why, want) {
-				t.Errorf("%d items go on, and the report is %q; want %d and %q", n, why, passes, want)
+			if wait, waits := v.waiting(); n != passes || waits != (want != "") || !strings.Contains(wait.Why, want) {
+				t.Errorf("%d items go on, and the report is %q; want %d and %q", n, wait.Why, passes, want)
 			}
 		}
 		try(0, "")
