@@ -185,6 +185,7 @@ func parse(ctx context.Context, conn string) (*pgx.ConnConfig, error) {
 	if config.ValidateConnect == nil {
 		config.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsPrimary
 	}
+	waitlimit.Watch(ctx, &config.Config)
 	return config, nil
 }
 

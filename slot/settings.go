@@ -66,10 +66,6 @@ func applySettings(ctx context.Context, pg *pgconn.PgConn, pc *pgconn.Config) er
 	replication := pc.RuntimeParams["replication"] != ""
 	// A command's limits are in the context, so that they reach all of its connections without becoming public API.
 	limits, limited := waitlimit.Of(ctx)
-	if limited && !replication {
-		received := pgsession.Watch(ctx, pg, pc, limits.Answer)
-		waitlimit.Count(ctx, received)
-	}
 
 	if !replication { // no pooler shares a walsender
 		err := pgsession.Detect(ctx, pg)

@@ -151,7 +151,7 @@ type server struct {
 
 // connect reads the URL and its files anew, and lets adjust change the settings.
 func (s server) connect(ctx context.Context, adjust func(*pgconn.Config)) (conn *pgconn.PgConn, err error) {
-	err = s.login(ctx, s.url, func(url string) error {
+	err = s.logIn(ctx, func(url string) error {
 		config, err := parseURL(url)
 		if err == nil {
 			adjust(config)
@@ -162,9 +162,9 @@ func (s server) connect(ctx context.Context, adjust func(*pgconn.Config)) (conn 
 	return conn, err
 }
 
-// connectProbe opens the connection that pgsession.Silence needs.
-func (s server) connectProbe(ctx context.Context) (*pgconn.PgConn, error) {
-	return s.connect(ctx, func(config *pgconn.Config) { config.AfterConnect = nil })
+// logIn calls connect with a URL that has the current credentials.
+func (s server) logIn(ctx context.Context, connect func(url string) error) error {
+	return s.login(ctx, s.url, connect)
 }
 
 func parseURL(connString string) (*pgconn.Config, error) {

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
+	"github.com/tidegate-cdc/tidegate/internal/process/waitlimit"
 )
 
 const (
@@ -64,9 +65,13 @@ func (l *Lookup) connect(ctx context.Context) (*session, error) {
 		catalogs: make(map[statementKey]catalog), access: make(map[*Table]access),
 		prepared: make(map[form]string), readTime: make(map[statementKey]time.Duration),
 	}
-	silence := pgsession.Silence{After: l.silence, ProbeTimeout: probeTimeout, Connect: l.server.connectProbe, Log: l.log}
+	silence := pgsession.Silence{After: l.silence, ProbeTimeout: probeTimeout, Login: l.server.logIn, Log: l.log}
+	if limits, limited := waitlimit.Of(ctx); limited {
+		silence.ProbeTimeout, silence.Impatient = limits.Answer, true
+	}
+	watch := func(config *pgconn.Config) { waitlimit.Count(ctx, silence.Watch(config)) }
 	var err error
-	if s.conn, err = l.server.connect(ctx, silence.Watch); err != nil {
+	if s.conn, err = l.server.connect(ctx, watch); err != nil {
 		return nil, classify("connect", err)
 	}
 	err = s.prepare(ctx)

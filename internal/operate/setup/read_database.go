@@ -147,6 +147,7 @@ func connect(ctx context.Context, url string) (*pgx.Conn, error) {
 	c.DefaultQueryExecMode = pgx.QueryExecModeExec
 	c.ConnectTimeout = cmp.Or(c.ConnectTimeout, connectTimeout)
 	slot.SetUp(&c.Config, "tidegate_init")
+	waitlimit.Watch(ctx, &c.Config)
 	return pgx.ConnectConfig(ctx, c)
 }
 

@@ -62,9 +62,6 @@ func Detect(ctx context.Context, pg *pgconn.PgConn) error {
 
 	isDirect := backendPID == strconv.FormatUint(uint64(pg.PID()), 10)
 	if isDirect {
-		if w, watched := pg.CustomData()[watchKey].(*watch); watched {
-			w.pid.Store(pg.PID())
-		}
 		if !standby && !Proxied(pg) { // nothing has looked for a proxy in front of a standby
 			pg.CustomData()[statementsKey] = map[string]bool{}
 		}

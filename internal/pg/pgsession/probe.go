@@ -2,91 +2,181 @@ package pgsession
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
+	"io"
+	"maps"
 	"net"
+	"slices"
 	"strconv"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgproto3"
 )
 
-// probe asks the server of a connection, on a further one, what the first one waits for.
+// activity is what a server says about a statement that it has not answered. The zero value means that it was not asked.
+type activity int
+
+const (
+	// working includes a wait for a lock.
+	working activity = iota + 1
+	// notWorking means that the server's process waits for the client or is gone, or that the server cannot be reached.
+	notWorking
+	unknown
+)
+
+// finding is the result of one probe.
+type finding struct {
+	activity activity
+	// lock describes the lock that a working process waits for, if there is one.
+	lock string
+	// why is the reason for unknown.
+	why string
+	// timedOut means that the login or the question had neither an answer nor a refusal in time.
+	timedOut bool
+}
+
+// address holds the arguments of a dial.
+type address struct{ network, host string }
+
+// probe asks the server of a watched connection, on a new one, what the watched one waits for.
 type probe struct {
-	config *pgconn.Config
-	limit  time.Duration
+	// watched is the configuration of the watched connection, before the watch was added.
+	watched *pgconn.Config
+	server  address
+	// serverName is the host that the watched connection has named in TLS, or "".
+	serverName string
+	pid        uint32
+	closed     <-chan struct{}
+	login      func(context.Context, func(url string) error) error
 }
 
-// newProbe returns a probe for the server that pg is connected to. It drops the hooks and the connect timeout from its copy of config, so limit
-// alone bounds a probe.
-func newProbe(pg *pgconn.PgConn, config *pgconn.Config, limit time.Duration) probe {
-	config = config.Copy()
-	config.AfterConnect = nil
-	config.ValidateConnect = nil
-	config.ConnectTimeout = 0
-
-	// The configuration may name several servers.
-	if server, isTCP := pg.Conn().RemoteAddr().(*net.TCPAddr); isTCP {
-		dial := config.DialFunc
-		config.DialFunc = func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return dial(ctx, server.Network(), server.String())
-		}
+func newProbe(pg *pgconn.PgConn, config *pgconn.Config, server address, login func(context.Context, func(url string) error) error) probe {
+	p := probe{watched: config, server: server, pid: pg.PID(), closed: pg.CleanupDone(), login: login}
+	if secure, is := pg.Conn().(*tls.Conn); is {
+		p.serverName = secure.ConnectionState().ServerName
 	}
-	return probe{config: config, limit: limit}
+	return p
 }
 
-// lockSQL describes the lock that process $1 waits for, and takes no lock on any table. Behind a pooler, only the application's name
-// shows which process that is, without the address that PgBouncer may append. A session that only queues for the lock is named if no holder blocks the process directly.
-// Every role may read pg_locks. The state and the age of another role's session need pg_monitor.
-const lockSQL = `
-	SELECT coalesce(n.nspname || '.' || c.relname, 'a ' || wanted.locktype) || ` + byHolderSQL + `
-	FROM pg_catalog.pg_locks AS wanted
-	JOIN pg_catalog.pg_stat_activity AS own ON own.pid = wanted.pid
-	JOIN pg_catalog.pg_locks AS other ON other.locktype = wanted.locktype AND other.pid IS DISTINCT FROM wanted.pid
-		AND (other.database, other.relation, other.transactionid::text, other.classid, other.objid)
-			IS NOT DISTINCT FROM (wanted.database, wanted.relation, wanted.transactionid::text, wanted.classid, wanted.objid)
-	LEFT JOIN pg_catalog.pg_stat_activity AS holder ON holder.pid = other.pid
-	LEFT JOIN pg_catalog.pg_class AS c ON c.oid = wanted.relation
-	LEFT JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace
-	WHERE NOT wanted.granted AND own.datname = pg_catalog.current_database()
-		AND (own.pid = $1::int OR $1::int = 0 AND
-			pg_catalog.split_part(own.application_name, ' - ', 1) = pg_catalog.split_part(pg_catalog.current_setting('application_name'), ' - ', 1))
-		AND coalesce(other.pid, 0) = ANY (pg_catalog.pg_blocking_pids(wanted.pid))
-	ORDER BY other.granted DESC, other.mode = 'AccessExclusiveLock' DESC, other.pid
-	LIMIT 1`
+// connect logs in with the current credentials.
+func (p probe) connect(ctx context.Context) (pg *pgconn.PgConn, err error) {
+	if p.login == nil {
+		return p.connectWith(ctx, p.watched.Copy())
+	}
+	err = p.login(ctx, func(url string) error {
+		config, err := pgconn.ParseConfig(url) // it reads the files of passwords and certificates anew
+		if err == nil {
+			pg, err = p.connectWith(ctx, config)
+		}
+		return err
+	})
+	return pg, err
+}
 
-// byHolderSQL ends a sentence that begins with what is locked. other is a row of pg_locks, and holder its row of pg_stat_activity.
-const byHolderSQL = `
-		CASE WHEN other.granted THEN ' is locked by ' ELSE ' is about to be locked by ' END ||
-		coalesce('pid ' || other.pid, 'a prepared transaction') ||
-		' (' || pg_catalog.concat_ws(', ', other.mode, 'user ' || holder.usename, 'application ' || nullif(holder.application_name, ''),
-			holder.state, 'open for ' || pg_catalog.floor(extract(epoch FROM pg_catalog.now() - holder.xact_start)) || 's') || ')' ||
-		CASE WHEN other.granted THEN ''
-			ELSE ', which waits for pid ' || pg_catalog.array_to_string(pg_catalog.pg_blocking_pids(other.pid), ', ') END`
+// connectWith opens an ordinary connection with the application_name of the watched one. It changes config, so that only ctx limits it.
+func (p probe) connectWith(ctx context.Context, config *pgconn.Config) (*pgconn.PgConn, error) {
+	config.RuntimeParams = maps.Clone(p.watched.RuntimeParams)
+	delete(config.RuntimeParams, "replication")
+	config.ConnectTimeout, config.BuildFrontend = 0, pgproto3.NewFrontend
 
-// ask returns the lock that a process waits for, or "". silent means that the server has not answered in time. A refusal is an answer.
-func (p probe) ask(ctx context.Context, pid uint32) (lock string, silent bool) {
-	ctx, cancel := context.WithTimeout(ctx, p.limit)
+	// A full pooler would let a statement during the login wait, and so look like a server that is gone.
+	config.ValidateConnect, config.AfterConnect = nil, nil
+
+	// Another host may be off, and knows nothing of the statement.
+	config.LookupFunc = func(_ context.Context, host string) ([]string, error) { return []string{host}, nil }
+	config.DialFunc = func(ctx context.Context, _, _ string) (net.Conn, error) {
+		return p.watched.DialFunc(ctx, p.server.network, p.server.host)
+	}
+	// Several hosts may share that address, behind a proxy that tells them apart by the name in TLS.
+	i := slices.IndexFunc(config.Fallbacks, func(f *pgconn.FallbackConfig) bool { return f.Host == p.serverName })
+	if i >= 0 && config.Host != p.serverName {
+		config.Host, config.TLSConfig, config.Fallbacks = p.serverName, config.Fallbacks[i].TLSConfig, config.Fallbacks[i+1:]
+	}
+
+	pg, err := pgconn.ConnectConfig(ctx, config)
+	return pg, Decisive(err)
+}
+
+// activitySQL reports whether process $1 is working, whether its state is hidden, and whether a pooler is in between. $2 is the process id that the asking connection
+// was given. If that is not the server's own, a pooler has made up both ids, and any process with our application_name counts.
+// PgBouncer's application_name_add_host appends " - " and the client's address to that name.
+const activitySQL = `
+	SELECT coalesce(pg_catalog.bool_or(state = 'active' AND coalesce(wait_event, '') NOT IN ('ClientRead', 'ClientWrite')), false),
+		coalesce(pg_catalog.bool_or(state = 'disabled'), false), coalesce(pg_catalog.bool_or(state IS NULL), false),
+		pg_catalog.pg_backend_pid() <> $2::int8
+	FROM pg_catalog.pg_stat_activity
+	WHERE pid <> pg_catalog.pg_backend_pid() AND datname = pg_catalog.current_database() AND
+		CASE WHEN pg_catalog.pg_backend_pid() = $2::int8 THEN pid = $1::int8
+		ELSE pg_catalog.split_part(application_name, ' - ', 1) = pg_catalog.split_part(pg_catalog.current_setting('application_name'), ' - ', 1)
+		END`
+
+// ask finds out what the process of the watched connection is doing. It gives up when ctx ends, or when that connection is closed.
+//
+// A wrong notWorking would end a scan that has run for minutes, and the next attempt would fare no better. So every refusal gives
+// unknown: it shows that the server is there, but not what it does.
+func (p probe) ask(ctx context.Context) finding {
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	go func() {
+		select {
+		case <-p.closed:
+			cancel()
+		case <-ctx.Done():
+		}
+	}()
 
-	lock, err := p.readLock(ctx, pid)
-	return lock, err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded)
-}
-
-func (p probe) readLock(ctx context.Context, pid uint32) (string, error) {
-	pg, err := pgconn.ConnectConfig(ctx, p.config)
+	pg, err := p.connect(ctx)
+	if refusal, refused := errors.AsType[*pgconn.PgError](err); refused {
+		return finding{activity: unknown, why: "a second connection is refused: " + refusal.Message}
+	}
+	if isUnreachable(err) {
+		return finding{activity: notWorking, timedOut: isOverdue(ctx)}
+	}
 	if err != nil {
-		return "", err
+		return finding{activity: unknown, why: "a second connection fails: " + err.Error()}
 	}
 	defer pg.Close(ctx)
-	return readLock(ctx, pg, pid)
+	return readActivity(ctx, pg, p.pid)
 }
 
-// readLock returns the result of lockSQL, or "". pid is 0 behind a pooler.
-func readLock(ctx context.Context, pg *pgconn.PgConn, pid uint32) (string, error) {
-	argument := strconv.AppendUint(nil, uint64(pid), 10)
-	result := pg.ExecParams(ctx, lockSQL, [][]byte{argument}, nil, nil, nil).Read()
-	if result.Err != nil || len(result.Rows) == 0 {
-		return "", result.Err
+// readActivity asks on pg what the process pid is doing.
+func readActivity(ctx context.Context, pg *pgconn.PgConn, pid uint32) finding {
+	pids := [][]byte{strconv.AppendUint(nil, uint64(pid), 10), strconv.AppendUint(nil, uint64(pg.PID()), 10)}
+	result := pg.ExecParams(ctx, activitySQL, pids, nil, nil, nil).Read()
+	if refusal, refused := errors.AsType[*pgconn.PgError](result.Err); refused {
+		return finding{activity: unknown, why: "pg_stat_activity cannot be read: " + refusal.Message}
 	}
-	return string(result.Rows[0][0]), nil
+	if result.Err != nil || len(result.Rows) != 1 { // the silent statement itself may use the last connection of a pool
+		return finding{activity: unknown, why: "a second connection gets no answer after its login, as if the pool of a pooler is full", timedOut: isOverdue(ctx)}
+	}
+
+	is := func(column int) bool { return string(result.Rows[0][column]) == "t" }
+	isWorking, untracked, hidden, behindPooler := is(0), is(1), is(2), is(3)
+	if !isWorking && !untracked && !hidden {
+		return finding{activity: notWorking}
+	}
+	if behindPooler {
+		pid = 0
+	}
+	switch lock := readLock(ctx, pg, pid); {
+	case isWorking || lock != "":
+		return finding{activity: working, lock: lock}
+	case untracked:
+		return finding{activity: unknown, why: "track_activities is off"}
+	}
+	return finding{activity: unknown, why: "the role may not see the state of its own session in pg_stat_activity"}
+}
+
+// isOverdue reports whether the deadline of ctx has passed. A dial can notice that before ctx does.
+func isOverdue(ctx context.Context) bool {
+	deadline, has := ctx.Deadline()
+	return has && !time.Now().Before(deadline)
+}
+
+// isUnreachable reports whether a login has failed without any word from the server.
+func isUnreachable(err error) bool {
+	isClosed := errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
+	return isClosed || errors.Is(err, context.DeadlineExceeded) || errors.As(err, new(*net.OpError))
 }

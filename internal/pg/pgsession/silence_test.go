@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -29,33 +28,28 @@ type silent struct {
 	lock atomic.Value
 }
 
-// connectSilent connects to url, and probes through probeURL.
+// connectSilent connects to url. Its probes log in with the credentials of probeURL.
 func connectSilent(t *testing.T, url, probeURL string) *silent {
 	t.Helper()
-	parse := func(url string) *pgconn.Config {
-		config, err := pgconn.ParseConfig(url)
-		if err != nil {
-			t.Fatal(err)
-		}
-		config.RuntimeParams["application_name"] = "silent"
-		return config
+	config, err := pgconn.ParseConfig(url)
+	if err != nil {
+		t.Fatal(err)
 	}
-	config, probe := parse(url), parse(probeURL)
+	config.RuntimeParams["application_name"] = "silent"
 
 	s := &silent{}
 	s.unknown.Store("")
 	s.lock.Store("")
 	pgsession.Silence{
-		After: 50 * time.Millisecond, ProbeTimeout: testkit.Patience(time.Second), Log: slog.New(slog.DiscardHandler),
-		Connect: func(ctx context.Context) (*pgconn.PgConn, error) {
+		After: 50 * time.Millisecond, ProbeTimeout: testkit.Patience(time.Second),
+		Login: func(_ context.Context, connect func(url string) error) error {
 			s.probes.Add(1)
-			return pgconn.ConnectConfig(ctx, probe)
+			return connect(probeURL)
 		},
 		Unknown: func(why string) { s.unknown.Store(why) },
 		Locked:  func(lock string) { s.lock.Store(lock) },
 	}.Watch(config)
 
-	var err error
 	if s.PgConn, err = pgconn.ConnectConfig(t.Context(), config); err != nil {
 		t.Fatal(err)
 	}
@@ -140,6 +134,45 @@ func TestAStatementAtWorkKeepsItsConnection(t *testing.T) {
 				t.Errorf("the lock is still named: %s", lock)
 			}
 		})
+	}
+}
+
+func TestAnotherHostThatIsOffEndsNoStatement(t *testing.T) {
+	t.Parallel()
+	direct := testkit.SharedPostgres(t).PlainDatabase(t)
+	holder := testkit.Connect(t, direct)
+	exec(t, holder, "SELECT pg_advisory_lock(1)")
+
+	off, _ := testkit.ProxyURL(t, direct)
+	both := strings.Replace(direct, "@", "@"+off.Address()+",", 1)
+	off.Refuse()
+	conn := connectSilent(t, both, both)
+	off.Swallow()
+
+	done := conn.start(t, "SELECT pg_advisory_lock(1)")
+	conn.outlastsProbes(t, done)
+	exec(t, holder, "SELECT pg_advisory_unlock(1)")
+	if err := <-done; err != nil {
+		t.Error(err)
+	}
+}
+
+func TestAFullPoolEndsNoStatementIfOnlyAPrimaryIsAccepted(t *testing.T) {
+	t.Parallel()
+	direct := testkit.SharedPostgres(t).PlainDatabase(t)
+	holder := testkit.Connect(t, direct)
+	exec(t, holder, "SELECT pg_advisory_lock(1)")
+
+	onePlace := testkit.PgBouncer(t, direct, "max_db_connections = 1")
+	address, parameters, _ := strings.Cut(onePlace, "?")
+	onePlace = address + "?" + strings.TrimSuffix("target_session_attrs=read-write&"+parameters, "&")
+	conn := connectSilent(t, onePlace, onePlace)
+
+	done := conn.start(t, "SELECT pg_advisory_xact_lock(1)")
+	testkit.Eventually(t, time.Minute, func() bool { return len(done) > 0 || conn.unknown.Load() != "" }, "the server has been asked")
+	exec(t, holder, "SELECT pg_advisory_unlock(1)")
+	if err := <-done; err != nil {
+		t.Error(err)
 	}
 }
 

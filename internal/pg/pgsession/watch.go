@@ -3,182 +3,207 @@ package pgsession
 import (
 	"context"
 	"fmt"
+	"io"
+	"net"
 	"os"
+	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/jackc/pgx/v5/pgconn"
-	"github.com/jackc/pgx/v5/pgproto3"
-
-	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
-	"github.com/tidegate-cdc/tidegate/internal/retry"
 )
 
-// IsLockTimeout reports whether a statement has stopped waiting for a lock.
-func IsLockTimeout(err error) bool { return pgerr.Is(err, pgerr.LockNotAvailable) }
-
-// UnlockAdvice says what to do about a lock timeout.
-const UnlockAdvice = "let the session that holds the lock finish, or end it with SELECT pg_terminate_backend(pid)"
-
-// A wait is first examined after one or two ticks, which is before the shortest lock_timeout that a command sets for a statement of
-// its own. Later probes become rare.
+// With Silence.Impatient, the first probe comes before the shortest lock_timeout that a command sets. Later ones become rare.
 const (
-	watchTick        = 150 * time.Millisecond
-	longestProbeWait = 3 * time.Second
+	shortestPause = 200 * time.Millisecond
+	longestPause  = 3 * time.Second
 )
 
-// watch finds out why a connection gets no answer. It stands between the connection and its socket, as a prelude does.
+// watchedSocket shows each read and write to its watch. Time between them is the client's own, and is no silence.
+type watchedSocket struct {
+	watch *watch
+	from  io.Reader
+	to    io.Writer
+}
+
+func (s *watchedSocket) Read(into []byte) (int, error) {
+	s.watch.beginWait()
+	n, err := s.from.Read(into)
+	if n > 0 {
+		s.watch.received.Add(1)
+	}
+	return n, s.watch.endWait(err)
+}
+
+func (s *watchedSocket) Write(request []byte) (int, error) {
+	s.watch.beginWait()
+	n, err := s.to.Write(request)
+	return n, s.watch.endWait(err)
+}
+
+// watch is the state of Silence for one connection. It decides when to probe, and what follows from the result.
 type watch struct {
-	pg     *pgconn.PgConn
-	server pgproto3.Frontend // only receives
-	probe  probe
-	unread []byte // the rest of the message that was received last
-
-	// steps counts the beginnings and the ends of reads and writes, so it is odd during one.
-	steps atomic.Uint64
-	// received counts the server's messages.
+	Silence
+	socket net.Conn
+	ask    func(context.Context) finding
+	// received counts the reads that have returned something.
 	received atomic.Uint64
-	// pid is the server's process, or 0 behind a pooler.
-	pid atomic.Uint32
-	// lock describes the lock that the present statement was seen waiting for.
-	lock atomic.Pointer[string]
-	// silence is set once the server has not answered a probe.
-	silence atomic.Pointer[error]
+	// lastLock is the lock that the latest probe has found. It outlasts the wait, until lockNamer sees the end of the statement.
+	lastLock atomic.Pointer[string]
+
+	mu sync.Mutex
+	// timer calls examine. It is nil during the login.
+	timer *time.Timer
+	// wait describes the present read or write. It is the zero value between them.
+	wait wait
+	// probing is set while a probe is under way. A connection has one at most.
+	probing bool
+	// verdict is the error with which the watch has interrupted a wait.
+	verdict error
 }
 
-// watchKey is the key of the *watch in the custom data of a connection.
-const watchKey = "tidegate.watch"
-
-// Watch examines each long wait of a new connection, on a second one that it opens with config. If that gets no answer within limit
-// either, the first one fails with a timeout. So a statement may take any time while the server works. If a statement times out behind
-// a lock, the server's error also names the lock and its holder. Call Watch before Detect. It ends when the connection is closed.
-// received returns how many messages the connection has received.
-func Watch(ctx context.Context, pg *pgconn.PgConn, config *pgconn.Config, limit time.Duration) (received func() uint64) {
-	w := &watch{pg: pg, server: *pg.Frontend(), probe: newProbe(pg, config, limit)}
-	*pg.Frontend() = *pgproto3.NewFrontend(w, w)
-	pg.CustomData()[watchKey] = w
-
-	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	go func() {
-		<-pg.CleanupDone()
-		cancel()
-	}()
-	go w.run(ctx)
-	return w.received.Load
+// wait is what is known about one read or write that has not ended.
+type wait struct {
+	since time.Time
+	// last is the result of the latest probe that counted.
+	last activity
+	// lock is what Locked was last called with.
+	lock string
 }
 
-// run probes the server while a read or a write does not end.
-func (w *watch) run(ctx context.Context) {
-	var last uint64
-	backoff := retry.Backoff{First: watchTick, Max: longestProbeWait}
-	pause := backoff.First
-	tick := time.NewTicker(watchTick)
-	defer tick.Stop()
+// begin starts the watch, after the login.
+func (w *watch) begin(socket net.Conn, ask func(context.Context) finding) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.socket, w.ask = socket, ask
+	w.timer = time.AfterFunc(w.pause(0), w.examine)
+}
 
-	var probedAt time.Time
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
+func (w *watch) hasBegun() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.timer != nil
+}
 
-		step := w.steps.Load()
-		if step != last || step%2 == 0 {
-			last = step
-			pause = backoff.First
-			continue
-		}
-		if time.Since(probedAt) < pause {
-			continue
-		}
+// pause returns the time until the next probe of a wait that has lasted for waited.
+func (w *watch) pause(waited time.Duration) time.Duration {
+	if w.Impatient {
+		return min(max(waited, shortestPause), longestPause)
+	}
+	return w.After
+}
 
-		w.examine(ctx, step)
-		probedAt = time.Now()
-		pause = backoff.Next(pause)
+func (w *watch) beginWait() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.timer != nil {
+		w.wait = wait{since: time.Now()}
+		w.timer.Reset(w.pause(0))
 	}
 }
 
-// examine probes the server once. The result counts only if the step has still not ended.
-// step is the value of w.steps during the wait. If the server is silent, examine interrupts that wait, and every later read and write fails too.
-func (w *watch) examine(ctx context.Context, step uint64) {
-	lock, silent := w.probe.ask(ctx, w.pid.Load())
-	if w.steps.Load() != step {
-		return
+// endWait returns err, or the verdict if the watch has interrupted the wait.
+func (w *watch) endWait(err error) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.timer == nil {
+		return err
 	}
 
-	if !silent {
-		w.lock.Store(&lock)
-		return
+	w.timer.Stop()
+	if w.wait.last == unknown {
+		w.report("")
 	}
+	w.showLock("")
+	w.wait = wait{}
 
-	socket := w.pg.Conn()
-	err := fmt.Errorf("wait for PostgreSQL at %s, which does not answer a new connection either: %w", socket.RemoteAddr(), os.ErrDeadlineExceeded)
-	w.silence.Store(&err)
-	_ = socket.SetDeadline(time.Now()) // it fails only if the socket is closed
-}
-
-// step runs one read or write.
-func (w *watch) step(do func() error) error {
-	if silence := w.silence.Load(); silence != nil {
-		return *silence
-	}
-
-	w.steps.Add(1)
-	err := do()
-	w.steps.Add(1)
-
-	if silence := w.silence.Load(); silence != nil {
-		return *silence
+	if w.verdict != nil && err != nil {
+		return w.verdict
 	}
 	return err
 }
 
-// Write sends a request.
-func (w *watch) Write(request []byte) (n int, err error) {
-	err = w.step(func() (err error) {
-		n, err = w.pg.Conn().Write(request)
-		return err
-	})
-	return n, err
+// examine probes the server about a wait that has lasted long. The result counts only if that wait has still not ended.
+func (w *watch) examine() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	since := w.wait.since
+	isLong := !since.IsZero() && time.Since(since) >= w.pause(0) // the timer may have fired for an earlier wait
+	if !isLong || w.probing {
+		return
+	}
+
+	w.probing = true
+	w.mu.Unlock()
+	ctx, cancel := context.WithTimeout(context.Background(), w.ProbeTimeout)
+	found := w.ask(ctx)
+	cancel()
+	w.mu.Lock()
+	w.probing = false
+
+	if w.wait.since.Equal(since) {
+		w.act(found)
+	} else if !w.wait.since.IsZero() { // the timer of this later wait may have fired during the probe
+		w.timer.Reset(w.pause(0))
+	}
 }
 
-// Read returns the server's messages.
-func (w *watch) Read(into []byte) (int, error) {
-	if len(w.unread) == 0 {
-		m, err := w.receive()
-		if err != nil {
-			return 0, err
-		}
-		if w.unread, err = m.Encode(into[:0:len(into)]); err != nil { // allocates only if the message does not fit
-			return 0, err
-		}
+// act ends the wait or lets it go on. The caller holds w.mu.
+func (w *watch) act(found finding) {
+	waited := time.Since(w.wait.since)
+	pause := w.pause(waited)
+	w.lastLock.Store(&found.lock)
+	if w.Impatient && found.timedOut {
+		w.interrupt(fmt.Errorf("wait for PostgreSQL at %s, which does not answer a new connection either: %w", w.socket.RemoteAddr(), os.ErrDeadlineExceeded))
+		return
+	}
+	if waited < w.After { // the statement or its answer may still be on a slow way
+		w.timer.Reset(pause)
+		return
 	}
 
-	n := copy(into, w.unread)
-	w.unread = w.unread[n:]
-	return n, nil
+	before := w.wait.last
+	w.wait.last = found.activity
+	if before == unknown && found.activity != unknown {
+		w.report("")
+	}
+	w.showLock(found.lock)
+
+	switch {
+	case found.activity == working:
+		w.Log.Debug("no data received yet; the server is still executing the statement")
+		w.timer.Reset(pause)
+	case found.activity == unknown:
+		if before != unknown {
+			w.Log.Warn("no answer from PostgreSQL yet; cannot tell whether it is working on the statement", "reason", found.why)
+		}
+		w.report(found.why)
+		w.timer.Reset(pause)
+	case before != notWorking: // the statement may have ended just now, and its answer be on the way
+		w.timer.Reset(w.After / 10)
+	default:
+		w.interrupt(ErrUnanswered)
+	}
 }
 
-// receive returns the next message. To a timeout, it adds the lock that the statement has waited for.
-func (w *watch) receive() (m pgproto3.BackendMessage, err error) {
-	err = w.step(func() (err error) {
-		m, err = w.server.Receive()
-		return err
-	})
+// interrupt lets the present read or write fail with verdict. The caller holds w.mu.
+func (w *watch) interrupt(verdict error) {
+	w.verdict = verdict
+	_ = w.socket.SetDeadline(time.Now()) // it fails only if the socket is closed
+}
 
-	if err == nil {
-		w.received.Add(1)
+func (w *watch) report(why string) {
+	if w.Unknown != nil {
+		w.Unknown(why)
 	}
+}
 
-	switch m := m.(type) {
-	case *pgproto3.ReadyForQuery:
-		w.lock.Store(nil)
-	case *pgproto3.ErrorResponse:
-		timedOut := m.Code == pgerr.LockNotAvailable || m.Code == pgerr.QueryCanceled
-		if lock := w.lock.Load(); timedOut && lock != nil && *lock != "" {
-			m.Message += ": " + *lock
-		}
+// showLock passes on the lock for which the statement waits, or "", if that has changed. The caller holds w.mu.
+func (w *watch) showLock(lock string) {
+	if w.Locked == nil || lock == w.wait.lock {
+		return
 	}
-	return m, err
+	if w.wait.lock == "" {
+		w.Log.Warn("waiting for a lock", "lock", lock, "hint", UnlockAdvice)
+	}
+	w.wait.lock = lock
+	w.Locked(lock)
 }

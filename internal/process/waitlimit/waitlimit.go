@@ -5,6 +5,10 @@ package waitlimit
 import (
 	"context"
 	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 )
 
 // Limits holds the longest waits.
@@ -38,4 +42,15 @@ func OrLong(ctx context.Context) Limits {
 		return l
 	}
 	return Long()
+}
+
+// Watch applies the limit for answers to the one connection that will be opened with config. It reports false, and does nothing, if ctx has
+// no limits, or for a replication connection. Call it after all other changes of config.
+func Watch(ctx context.Context, config *pgconn.Config) bool {
+	l, limited := Of(ctx)
+	if !limited || config.RuntimeParams["replication"] != "" {
+		return false
+	}
+	Count(ctx, pgsession.Silence{After: l.Answer, ProbeTimeout: l.Answer, Impatient: true}.Watch(config))
+	return true
 }
