@@ -74,8 +74,8 @@ func (e *CreateTimeoutError) Hint() string {
 // CreateSlot creates the slot and, with export, a snapshot that meets the stream without gap or overlap. The publication must
 // exist. PostgreSQL first waits for all open transactions that have written. After Config.CreateTimeout, or when ctx ends,
 // CreateSlot removes the slot and returns an error. If open transactions have too many savepoints for a snapshot, the error is a
-// *RefusedError that names them. No slot is left then, and another call may succeed.
-func CreateSlot(ctx context.Context, c Config, export bool) (*Created, error) {
+// *RefusedError that names them. No slot is left then, and another call may succeed. A caller that has lost lock creates nothing.
+func CreateSlot(ctx context.Context, lock *slotlock.Lock, c Config, export bool) (*Created, error) {
 	if err := c.validate(); err != nil {
 		return nil, err
 	}
@@ -88,7 +88,7 @@ func CreateSlot(ctx context.Context, c Config, export bool) (*Created, error) {
 	if err := sql.QueryRow(ctx, `SELECT current_setting('server_version_num')::int`).Scan(&version); err != nil {
 		return nil, fmt.Errorf("create slot %s: %w", c.Slot, classify(err, c))
 	}
-	loan, err := connectForCreation(ctx, c, export)
+	loan, err := connectForCreation(ctx, lock, c, export)
 	if err != nil {
 		return nil, err
 	}
@@ -103,17 +103,17 @@ func CreateSlot(ctx context.Context, c Config, export bool) (*Created, error) {
 	return created, nil
 }
 
-// connectForCreation returns the connection on which the slot is created. An exported snapshot lasts only until the next command of its
-// connection, so it cannot use that of the start lock.
-func connectForCreation(ctx context.Context, c Config, export bool) (*slotlock.Loan, error) {
+// connectForCreation returns the connection on which the slot is created, or slotlock.ErrLost. The caller returns the loan.
+func connectForCreation(ctx context.Context, lock *slotlock.Lock, c Config, export bool) (*slotlock.Loan, error) {
 	if !export {
-		return borrowReplication(ctx, c)
+		return borrowReplication(ctx, lock, c) // the command fails if the lock is lost, so it needs no check
 	}
-	loan, err := slotlock.Own(connectReplication(ctx, c))
+	// An exported snapshot lasts only until the next command of its connection, and the lock pings its own. So open a second one.
+	loan, err := borrowReplication(ctx, slotlock.None, c)
 	if err != nil {
 		return nil, err
 	}
-	if err := slotlock.Check(ctx); err != nil {
+	if err := lock.Check(ctx); err != nil { // only now, because connecting may take long
 		loan.Return()
 		return nil, err
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pglogrepl"
 	"github.com/jackc/pgx/v5"
 
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
@@ -47,7 +48,7 @@ func TestSlotCreationTimesOutAndNamesTheBlockingTransaction(t *testing.T) {
 		pid, release := openWriter(t, owner)
 		c.CreateTimeout = 300 * time.Millisecond
 		began := time.Now()
-		_, err := CreateSlot(t.Context(), c, true)
+		_, err := CreateSlot(t.Context(), slotlock.None, c, true)
 		took := time.Since(began)
 		var timeout *CreateTimeoutError
 		if !errors.As(err, &timeout) || Transient(err) || took > testkit.Patience(5*time.Second) {
@@ -74,7 +75,7 @@ func TestSlotCreationNamesABlockingPreparedTransaction(t *testing.T) {
 	c := newConfig(t, testkit.Postgres(t, testkit.Conf("max_prepared_transactions", "2")))
 	testkit.Exec(t, c.URL, `BEGIN; INSERT INTO outbox (payload) VALUES ('open'); PREPARE TRANSACTION 'forgotten'`)
 	c.CreateTimeout = 300 * time.Millisecond
-	_, err := CreateSlot(t.Context(), c, false)
+	_, err := CreateSlot(t.Context(), slotlock.None, c, false)
 	if err == nil || !strings.Contains(err.Error(), `prepared transaction "forgotten"`) || !strings.Contains(Explain(err), "ROLLBACK PREPARED 'forgotten'") {
 		t.Fatalf("%v (%s)", err, Explain(err))
 	}
@@ -88,7 +89,7 @@ func TestCancelledCreationLeavesNoSlot(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() {
-		_, err := CreateSlot(ctx, c, true)
+		_, err := CreateSlot(ctx, slotlock.None, c, true)
 		done <- err
 	}()
 	testkit.Eventually(t, patience, func() bool { return slots(t, c) == 1 }, "the creation is waiting")
@@ -103,7 +104,7 @@ func TestCancelledCreationLeavesNoSlot(t *testing.T) {
 
 func TestCreatingAnExistingSlotIsRefused(t *testing.T) {
 	c := newSlot(t, testkit.SharedPostgres(t))
-	_, err := CreateSlot(t.Context(), c, false)
+	_, err := CreateSlot(t.Context(), slotlock.None, c, false)
 	wantRefused(t, err, "already exists", "slot.name")
 	if slots(t, c) != 1 {
 		t.Fatal("the slot is gone")
@@ -170,7 +171,7 @@ func TestSnapshotAndStreamMeetWithoutGapOrOverlap(t *testing.T) {
 		}
 	}()
 	testkit.Eventually(t, patience, func() bool { return testkit.Value[int](t, c.URL, `SELECT count(*) FROM outbox`) > 5 }, "rows are being written")
-	created, err := CreateSlot(t.Context(), c, true)
+	created, err := CreateSlot(t.Context(), slotlock.None, c, true)
 	if err != nil {
 		t.Fatal(err)
 	}

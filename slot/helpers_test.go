@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
@@ -38,7 +39,7 @@ func newConfigIn(t testing.TB, u string) Config {
 func newSlot(t testing.TB, pg *testkit.PG) Config {
 	t.Helper()
 	c := newConfig(t, pg)
-	if _, err := CreateSlot(t.Context(), c, false); err != nil {
+	if _, err := CreateSlot(t.Context(), slotlock.None, c, false); err != nil {
 		t.Fatal(err)
 	}
 	return c

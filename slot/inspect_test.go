@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
@@ -79,7 +80,7 @@ func TestRoleWithoutPrivilegesMayInspect(t *testing.T) {
 
 func TestRoleNeedsOnlyTheReplicationAttribute(t *testing.T) {
 	c := asRole(t, newConfig(t, testkit.SharedPostgres(t)), "REPLICATION")
-	if _, err := CreateSlot(t.Context(), c, false); err != nil {
+	if _, err := CreateSlot(t.Context(), slotlock.None, c, false); err != nil {
 		t.Fatal(err)
 	}
 	rec := &recorder{confirms: true}
@@ -92,7 +93,7 @@ func TestRoleWithoutReplicationIsRefused(t *testing.T) {
 	c := asRole(t, newSlot(t, testkit.SharedPostgres(t)), "")
 	_, err := Connect(t.Context(), c)
 	wantRefused(t, err, "42501", "REPLICATION")
-	_, err = CreateSlot(t.Context(), c, false)
+	_, err = CreateSlot(t.Context(), slotlock.None, c, false)
 	wantRefused(t, err, "42501", "REPLICATION")
 }
 
@@ -152,7 +153,7 @@ func TestServerWithoutLogicalWALIsRefused(t *testing.T) {
 		testkit.Conf("synchronous_standby_names", `ANY 1 ("TIDEGATE_x", other)`), testkit.Conf("synchronous_commit", "local"))
 	c := Config{URL: pg.URL("postgres"), Slot: "x", Publication: "p"}
 	s := inspect(t, c)
-	_, err := CreateSlot(t.Context(), c, false)
+	_, err := CreateSlot(t.Context(), slotlock.None, c, false)
 	if serverVersion(t, pg) < 19 {
 		wantRefused(t, s.Check(c), "wal_level", "ALTER SYSTEM")
 		wantRefused(t, err, "wal_level", "ALTER SYSTEM")

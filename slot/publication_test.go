@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
@@ -26,7 +27,7 @@ func TestPublicationIsCreatedOnceForInsertsOnly(t *testing.T) {
 	if created, err := ensure(t, c, true); !created || err != nil {
 		t.Fatalf("a name that needs quotes: %v, %v", created, err)
 	}
-	if _, err := CreateSlot(t.Context(), c, false); err != nil {
+	if _, err := CreateSlot(t.Context(), slotlock.None, c, false); err != nil {
 		t.Fatal(err)
 	}
 	rec := &recorder{}

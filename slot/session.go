@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/jackc/pglogrepl"
+	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
 
@@ -20,7 +21,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
-	"github.com/tidegate-cdc/tidegate/internal/pg/slotsql"
 	"github.com/tidegate-cdc/tidegate/internal/pg/wire"
 	"github.com/tidegate-cdc/tidegate/internal/text/pinned"
 )
@@ -33,12 +33,13 @@ type System struct {
 	Database string
 }
 
-// positionSQL lets the bridge pass its own connection to Start, and exports nothing.
-type positionSQL = slotsql.Field //nolint:unused // package slotsql reaches it through a promoted method
-
 // Stream is one replication session. One goroutine calls Connect, optionally History, then Start,
 // Run and Finish, in this order. Once Start has succeeded, any goroutine may call Confirm, Wake, Progress and Close.
 type Stream struct {
+	// PositionSQL is the ordinary connection on which Start reads the slot's position. It must be idle until Start returns, and the
+	// caller closes it. If it is nil, Start opens one, which costs a dozen round trips and may exceed a connection limit.
+	PositionSQL *pgx.Conn
+
 	cfg     Config
 	log     *slog.Logger
 	system  System
@@ -47,8 +48,7 @@ type Stream struct {
 	timeout time.Duration
 	pid     uint32
 
-	walsender   Walsender
-	positionSQL //nolint:unused // as its type
+	walsender Walsender
 
 	// pg is the connection until Start, and nil afterwards.
 	pg *pgconn.PgConn
@@ -86,11 +86,14 @@ type Stream struct {
 
 // Connect opens a replication connection to the slot's database and identifies the server. It does not
 // acquire the slot. An error that needs a fix is a *RefusedError; one that is Transient can be retried.
-func Connect(ctx context.Context, c Config) (*Stream, error) {
+func Connect(ctx context.Context, c Config) (*Stream, error) { return ConnectOn(ctx, slotlock.None, c) }
+
+// ConnectOn is Connect on the connection of the start lock. Close gives that connection back to the lock, unless Start has taken it.
+func ConnectOn(ctx context.Context, lock *slotlock.Lock, c Config) (*Stream, error) {
 	if err := c.validate(); err != nil {
 		return nil, err
 	}
-	loan, err := borrowReplication(ctx, c)
+	loan, err := borrowReplication(ctx, lock, c)
 	if err != nil {
 		return nil, err
 	}
@@ -105,9 +108,9 @@ func Connect(ctx context.Context, c Config) (*Stream, error) {
 	return s, nil
 }
 
-// borrowReplication returns the connection of the start lock in ctx, or else a new one.
-func borrowReplication(ctx context.Context, c Config) (*slotlock.Loan, error) {
-	return slotlock.Borrow(ctx, func() (*pgconn.PgConn, error) { return connectReplication(ctx, c) })
+// borrowReplication returns the connection of the start lock, or a new one for slotlock.None.
+func borrowReplication(ctx context.Context, lock *slotlock.Lock, c Config) (*slotlock.Loan, error) {
+	return lock.Borrow(ctx, func() (*pgconn.PgConn, error) { return connectReplication(ctx, c) })
 }
 
 // connectReplication connects with the current credentials from Config.Login. They go into the field of this copy of c that the URL came
@@ -222,7 +225,7 @@ func (s *Stream) Start(ctx context.Context) (confirmed decoder.LSN, err error) {
 		return 0, fmt.Errorf("start slot: %w", classify(err, s.cfg))
 	}
 
-	held, err := readHeld(ctx, s.cfg, slotsql.Of(s), s.PID())
+	held, err := readHeld(ctx, s.cfg, s.PositionSQL, s.PID())
 	if err != nil {
 		if shown := s.pendingError(); shown != nil { // the server has ended the stream and released the slot
 			err = shown

@@ -6,6 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
@@ -66,7 +67,7 @@ func TestRoleSettingsDoNotAffectConnections(t *testing.T) {
 func TestCharacterWithoutUTF8EquivalentIsRefusedWithAHint(t *testing.T) {
 	pg := testkit.SharedPostgres(t)
 	c := newConfigIn(t, pg.EncodedDatabase(t, "EUC_JP"))
-	if _, err := CreateSlot(t.Context(), c, false); err != nil {
+	if _, err := CreateSlot(t.Context(), slotlock.None, c, false); err != nil {
 		t.Fatal(err)
 	}
 	testkit.Exec(t, c.URL, `INSERT INTO outbox (payload) VALUES (E'\xa9\xa1')`)

@@ -14,6 +14,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/oldrows"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/start"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
@@ -164,7 +165,7 @@ func (f *replayFlags) replace(ctx context.Context, cmd *cobra.Command, v *verify
 		replay.Progress = f.settings.showProgress
 		replay.OnWhole = func(why string) { printWhyWhole(out, why) }
 		end := f.settings.working("creating the slot")
-		err = relay.Replay(ctx, v.Source, replay, nil)
+		err = relay.Replay(ctx, v.Source, replay, slotlock.None)
 		end()
 		if errors.Is(err, start.ErrOvertaken) {
 			out.Say("Another process has recovered or removed the source in the meantime.")

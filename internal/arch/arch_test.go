@@ -148,7 +148,7 @@ var private = map[string][]string{
 		"internal/pg/pgsession", "internal/pg/charset", "internal/pg/pgcatalog", "internal/pg/invalidation", "internal/pg/pgrole", "internal/pg/privilege", "internal/incident", "internal/pg/pgquote",
 		"internal/text/pinned", "internal/pg/rowlimit", "internal/process/waitlimit", "internal/retry", "internal/pg/pgerr",
 		"internal/process/certfault",
-		"internal/pg/slotlock", "internal/pg/slotsql", "internal/process/rawio", "internal/pg/wire",
+		"internal/pg/slotlock", "internal/process/rawio", "internal/pg/wire",
 	},
 	"publish": {
 		"internal/text/exactjson", "internal/process/natsdial", "internal/incident", "internal/text/shquote",

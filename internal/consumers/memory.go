@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -107,5 +108,5 @@ func (s *survey) record(ctx context.Context, m memory) error {
 	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 	defer cancel()
 	limit := min(mostRecorded, s.conn.MaxPayload()/historySize)
-	return records.WriteConsumers(ctx, records.Of(s.reader.Source, s.conn), m.worthRecording(s.Consumers, limit))
+	return records.WriteConsumers(ctx, records.Of(s.reader.Source, s.conn).Under(slotlock.None), m.worthRecording(s.Consumers, limit))
 }

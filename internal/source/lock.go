@@ -29,9 +29,9 @@ func (s *Source) TryLock(ctx context.Context, sql *pgx.Conn, lock *slotlock.Lock
 	if err := slotlock.CheckFree(ctx, sql, s.Slot.Slot); err != nil {
 		return err
 	}
-	connecting, cancel := context.WithTimeout(lock.In(ctx), AnswerTimeout)
+	connecting, cancel := context.WithTimeout(ctx, AnswerTimeout)
 	defer cancel()
-	stream, err := slot.Connect(connecting, s.Slot)
+	stream, err := slot.ConnectOn(connecting, lock, s.Slot)
 	if err != nil {
 		return err
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/oldrows"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -16,7 +17,7 @@ import (
 // cutHere lets verification begin at the present, without a look at the earlier rows.
 func (s *scene) cutHere() {
 	s.Helper()
-	s.must(s.records().BeginVerifiedAnew(s.Context(), "public.outbox"))
+	s.must(s.records().Under(slotlock.None).BeginVerifiedAnew(s.Context(), "public.outbox"))
 	s.runBridge()
 }
 

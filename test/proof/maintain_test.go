@@ -15,6 +15,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/operate/maintain"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -77,11 +78,11 @@ func TestMaintainDeletesNothingWithoutProof(t *testing.T) {
 	s.wantRefused(ahead, "the slot is ahead of the checkpoint", "a b")
 	s.passOver()
 
-	s.must(s.records().RecordGap(t.Context(), &missing.Gap{Why: "the slot was lost or dropped", Since: time.Now()}))
+	s.must(s.records().Under(slotlock.None).RecordGap(t.Context(), &missing.Gap{Why: "the slot was lost or dropped", Since: time.Now()}))
 	s.wantRefused(s.maintainer(), "a gap is open", "a b")
 	gap, err := s.records().ReadGap(t.Context())
 	s.must(err)
-	s.must(s.records().CloseGap(t.Context(), gap))
+	s.must(s.records().Under(slotlock.None).CloseGap(t.Context(), gap))
 
 	dry := s.maintainer()
 	dry.DryRun = true
@@ -201,7 +202,7 @@ func TestMaintainKeepsTheRowsOfAnAttachedPartition(t *testing.T) {
 	token := testkit.Value[string](t, s.url, "SELECT format('tidegate: published (%s)', xmin) FROM pg_inherits WHERE inhrelid = $1", oid)
 	list := func(part outboxsql.Attached) *maintain.Maintainer {
 		m := s.maintainer()
-		s.must(s.records().ChangeBoundary(t.Context(), m.Source.Outboxes[0], func(b outboxsql.Boundary) outboxsql.Boundary {
+		s.must(s.records().Under(slotlock.None).ChangeBoundary(t.Context(), m.Source.Outboxes[0], func(b outboxsql.Boundary) outboxsql.Boundary {
 			b.Parts = map[uint32]outboxsql.Attached{oid: part}
 			return b
 		}))
@@ -272,7 +273,7 @@ func TestMaintainDeletesARowThatWasDismissedSinceTheLastVerification(t *testing.
 	s := newScene(t, withSlot, plainTable)
 	s.runBridge()
 	s.insert("dismissed", old)
-	s.must(s.records().RecordDismissal(t.Context(), testkit.Value[time.Time](t, s.url, "SELECT now()"), nil))
+	s.must(s.records().Under(slotlock.None).RecordDismissal(t.Context(), testkit.Value[time.Time](t, s.url, "SELECT now()"), nil))
 	s.wantMaintained("")
 }
 

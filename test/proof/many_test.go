@@ -23,6 +23,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/operate/recovery"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/process/natsdial"
 	"github.com/tidegate-cdc/tidegate/internal/process/waitlimit"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
@@ -173,7 +174,7 @@ func (s *tenants) costs() map[string]cost {
 		}
 		s.exec("SELECT pg_logical_emit_message(true, 'test', '')") // so that the monitor has to count
 		m.measure("the backlog", func() { s.backlog(ctx) })
-		s.must((&unsent.Recorder{Source: src, NATS: conn, SQL: sql}).Doubt(ctx, src.Outboxes))
+		s.must((&unsent.Recorder{Source: src, NATS: conn, SQL: sql}).Doubt(ctx, slotlock.None, src.Outboxes))
 	}
 
 	m.measure("maintain", func() {
@@ -320,7 +321,7 @@ func TestARepairLeavesTheGapOpenForAnOutboxThatItCannotRead(t *testing.T) {
 	s := newTenants(t, withSlot, 2)
 	s.inEach(insertSQL("lost", young))
 	s.passOver()
-	s.must(s.records().RecordGap(t.Context(), &missing.Gap{Why: missing.NotCompared}))
+	s.must(s.records().Under(slotlock.None).RecordGap(t.Context(), &missing.Gap{Why: missing.NotCompared}))
 	s.wantStoredInAnyOrder("a a b b")
 	s.exec(`CREATE ROLE limited LOGIN REPLICATION IN ROLE pg_monitor; GRANT ALL ON outbox TO limited`)
 

@@ -17,6 +17,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/operate/accept"
 	"github.com/tidegate-cdc/tidegate/internal/operate/recovery"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/inprocess"
@@ -166,7 +167,7 @@ func TestAGapBeginsWithTheTransactionAtItsFloor(t *testing.T) {
 	t.Parallel()
 	s := expiredScene(t)
 	written := testkit.Value[uint64](t, s.url, "SELECT min(xmin::text::bigint) FROM outbox")
-	s.must(s.records().RecordGap(t.Context(), &missing.Gap{Why: missing.SlotLost, Since: time.Now(), Floor: written}))
+	s.must(s.records().Under(slotlock.None).RecordGap(t.Context(), &missing.Gap{Why: missing.SlotLost, Since: time.Now(), Floor: written}))
 	s.wantPlan(incident.GapOpen, 0, 2)
 }
 
@@ -200,7 +201,7 @@ func TestRecoverPublishesTheRowsOfADeletedStream(t *testing.T) {
 			s.runBridge()
 		}
 		s.wantStored("a b")
-		s.must(s.records().RecordDismissal(t.Context(), time.Now().AddDate(-1, 0, 0), nil))
+		s.must(s.records().Under(slotlock.None).RecordDismissal(t.Context(), time.Now().AddDate(-1, 0, 0), nil))
 		s.must(s.js.DeleteStream(t.Context(), "OUTBOX"))
 		s.readUpTo = 0
 		s.wantPlan(incident.StreamLost, 1, 1)

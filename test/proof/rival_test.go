@@ -9,6 +9,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/accounting/unsent"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/inprocess"
 )
@@ -44,7 +45,7 @@ func TestSettingsOfAnInstanceWithoutTheSlotProveNothing(t *testing.T) {
 	}, "the first start is complete")
 	described, err := rival.Source.Describe(t.Context(), rival.SQL)
 	s.must(err)
-	s.must(rival.RecordBoundaries(t.Context(), described)) // as a first start without the start lock does before it asks for the slot
+	s.must(rival.RecordBoundaries(t.Context(), slotlock.None, described)) // as a first start without the start lock does before it asks for the slot
 	s.exec(insert)
 
 	want := outboxsql.Selection{Only: map[string][]string{"aggregate_type": {"order", "cart"}}, Column: "status", Pending: []string{"NEW"}, Done: "SENT"}

@@ -18,6 +18,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/accounting/tally"
 	"github.com/tidegate-cdc/tidegate/internal/accounting/unsent"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
@@ -143,7 +144,7 @@ func TestVerificationCallsARowMissingOnlyWithProof(t *testing.T) {
 
 	s.insert("forgotten", young)
 	_, err := s.round(func() error { // while a round has the row
-		s.must(s.records().RecordForgotten(t.Context(), "public.outbox", testkit.Value[time.Time](t, s.url, "SELECT now()")))
+		s.must(s.records().Under(slotlock.None).RecordForgotten(t.Context(), "public.outbox", testkit.Value[time.Time](t, s.url, "SELECT now()")))
 		s.passOver()
 		return nil
 	})
@@ -152,7 +153,7 @@ func TestVerificationCallsARowMissingOnlyWithProof(t *testing.T) {
 
 	s.verify()
 	s.insert("dismissed", young)
-	s.must(s.records().RecordDismissal(t.Context(), testkit.Value[time.Time](t, s.url, "SELECT now()"), nil))
+	s.must(s.records().Under(slotlock.None).RecordDismissal(t.Context(), testkit.Value[time.Time](t, s.url, "SELECT now()"), nil))
 	s.wantMissing(s.verify(), "lost")
 
 	// The slot has never sent the rows that a wider filter selects, so verification begins anew.

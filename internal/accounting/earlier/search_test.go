@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -80,7 +81,7 @@ func TestRowsOfAChangedTableAreNotPublishedAgain(t *testing.T) {
 	s.must(err)
 	second, err := s.source.Outboxes[1].Fitting(t.Context(), s.sql)
 	s.must(err)
-	now, err := s.records().RecordIDs(t.Context(), s.sql, ids, s.source.Outboxes[1], second)
+	now, err := s.records().Under(slotlock.None).RecordIDs(t.Context(), s.sql, ids, s.source.Outboxes[1], second)
 	s.must(err)
 	s.wantRefusal("")
 	s.put(parking.IDsKey("app", "public.a"), "garbage")
@@ -106,7 +107,7 @@ func TestRowsWithAFormerMarkAreNotPublishedAgain(t *testing.T) {
 	t.Parallel()
 	s := newScene(t, "poll")
 	s.createBucket()
-	s.must(s.records().MarkPolled(t.Context()))
+	s.must(s.records().Under(slotlock.None).MarkPolled(t.Context()))
 	s.put(parking.MappingKey("app", "public.b"), `{"mapping":"{\"published\":\"done_at\"}"}`)
 
 	s.exec("ALTER TABLE b ADD done_at timestamptz; INSERT INTO b VALUES (gen_random_uuid())")

@@ -60,8 +60,8 @@ func (s Store) ReadBoundaryWith(ctx context.Context, o *source.Outbox, verified 
 //
 // A result with Unproven.All ("nothing is known about any row") is not stored. That flag is not part of the JSON, so the stored value would
 // claim that all rows were sent. A damaged record stays as it is, and its error is returned.
-func (s Store) ChangeBoundary(ctx context.Context, o *source.Outbox, change func(outboxsql.Boundary) outboxsql.Boundary) error {
-	err := s.boundary(o.Table.Name).Change(ctx, s.conn, func(was outboxsql.Boundary) outboxsql.Boundary {
+func (s Writer) ChangeBoundary(ctx context.Context, o *source.Outbox, change func(outboxsql.Boundary) outboxsql.Boundary) error {
+	err := s.boundary(o.Table.Name).Change(ctx, s.lock, s.conn, func(was outboxsql.Boundary) outboxsql.Boundary {
 		next := change(was)
 		if next.Unproven.All {
 			return was // store nothing: without a boundary, nothing is known about any row either
@@ -73,8 +73,8 @@ func (s Store) ChangeBoundary(ctx context.Context, o *source.Outbox, change func
 
 // RecordLeft notes in a table's boundary how far the slot had come when the table was taken out of the configuration. If it is added again,
 // the rows that the slot had sent by then do not count as unsent. It does nothing if the table has no boundary.
-func (s Store) RecordLeft(ctx context.Context, table string, left outboxsql.Moment) error {
-	err := s.boundary(table).Change(ctx, s.conn, func(b outboxsql.Boundary) outboxsql.Boundary {
+func (s Writer) RecordLeft(ctx context.Context, table string, left outboxsql.Moment) error {
+	err := s.boundary(table).Change(ctx, s.lock, s.conn, func(b outboxsql.Boundary) outboxsql.Boundary {
 		if b.Of != (outboxsql.Identity{}) {
 			b.Left = left
 		}
@@ -85,7 +85,7 @@ func (s Store) RecordLeft(ctx context.Context, table string, left outboxsql.Mome
 
 // Settle removes rows from the boundary of an outbox and from its lists of watched and missing rows, once they are published or dismissed.
 // tidegate maintain may delete them afterwards. It makes up to three writes, which are not atomic.
-func (s Store) Settle(ctx context.Context, o *source.Outbox, settlement outboxsql.Settlement) error {
+func (s Writer) Settle(ctx context.Context, o *source.Outbox, settlement outboxsql.Settlement) error {
 	if err := s.ChangeBoundary(ctx, o, settlement.Apply); err != nil {
 		return err
 	}

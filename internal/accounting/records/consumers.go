@@ -24,12 +24,12 @@ func ReadConsumers[T any](ctx context.Context, r Store) (T, error) {
 
 // WriteConsumers stores the record of late consumers. It writes nothing if the stored value is equal. It overwrites a damaged record,
 // and logs that.
-func WriteConsumers[T any](ctx context.Context, r Store, value T) error {
-	record := consumers[T](r)
-	err := record.Change(ctx, r.conn, func(T) T { return value })
+func WriteConsumers[T any](ctx context.Context, r Writer, value T) error {
+	record := consumers[T](r.Store)
+	err := record.Change(ctx, r.lock, r.conn, func(T) T { return value })
 	if damaged := kvrecord.Damage(err); damaged != nil {
 		r.source.Log.Warn("beginning a damaged record anew; earlier losses of consumers may be forgotten", "error", damaged)
-		_, err = record.Write(ctx, r.conn, value, kvrecord.Version{Revision: damaged.Revision})
+		_, err = record.Write(ctx, r.lock, r.conn, value, kvrecord.Version{Revision: damaged.Revision})
 	}
 	return errorpolicy.FromNATS(err)
 }

@@ -69,7 +69,7 @@ func (g *OpenGap) isNarrowedFrom(earlier *OpenGap) bool {
 //
 // For example, a gap begins on Monday, and its rows are replayed. On Friday another incident is added to it. Without narrowing, the gap
 // would cover all rows since Monday, and those whose messages have expired would be published twice.
-func (s Store) NarrowGap(ctx context.Context) (*OpenGap, error) {
+func (s Writer) NarrowGap(ctx context.Context) (*OpenGap, error) {
 	gap, err := s.ReadGap(ctx)
 	if gap == nil || gap.Why != missing.NotCompared || gap.OnlyOwesComparison() {
 		return gap, err
@@ -135,7 +135,7 @@ func (s Store) WithOpenGap(ctx context.Context, gap missing.Gap) (whole *missing
 
 // RecordGap opens a gap, or widens the open one. The bucket must exist.
 // It does not retry: the error wraps publish.ErrChanged if another process has written the record meanwhile.
-func (s Store) RecordGap(ctx context.Context, gap *missing.Gap) error {
+func (s Writer) RecordGap(ctx context.Context, gap *missing.Gap) error {
 	stored, err := s.readGap(ctx)
 	if err != nil {
 		return err
@@ -145,7 +145,7 @@ func (s Store) RecordGap(ctx context.Context, gap *missing.Gap) error {
 
 // widenGap merges gap into stored, the record that the caller has read, and writes the result. The error wraps publish.ErrChanged if
 // another process has written the record since that read.
-func (s Store) widenGap(ctx context.Context, stored *OpenGap, gap *missing.Gap) error {
+func (s Writer) widenGap(ctx context.Context, stored *OpenGap, gap *missing.Gap) error {
 	if stored.Why != "" {
 		gap = gap.With(&stored.Gap)
 	}
@@ -154,8 +154,8 @@ func (s Store) widenGap(ctx context.Context, stored *OpenGap, gap *missing.Gap) 
 
 // putGap writes the record, provided that it still has the version at which it was read. A closed gap is stored as an empty value, or with
 // only the time of a dismissal.
-func (s Store) putGap(ctx context.Context, gap *OpenGap) error {
-	if _, err := s.gap().Write(ctx, s.conn, OpenGap{Gap: gap.Gap, Dismissed: gap.Dismissed}, gap.version); err != nil {
+func (s Writer) putGap(ctx context.Context, gap *OpenGap) error {
+	if _, err := s.gap().Write(ctx, s.lock, s.conn, OpenGap{Gap: gap.Gap, Dismissed: gap.Dismissed}, gap.version); err != nil {
 		return errorpolicy.FromNATS(fmt.Errorf("write the record of the gap: %w", err))
 	}
 	return nil
@@ -163,7 +163,7 @@ func (s Store) putGap(ctx context.Context, gap *OpenGap) error {
 
 // CloseGap closes a gap that ReadGap has returned, after its rows were published or found. It fails if another incident has widened
 // the gap since, whose rows would be forgotten. A gap that another process has closed meanwhile is no error.
-func (s Store) CloseGap(ctx context.Context, gap *OpenGap) error {
+func (s Writer) CloseGap(ctx context.Context, gap *OpenGap) error {
 	err := s.closeExamined(ctx, gap, gap.Dismissed)
 	if errors.Is(err, publish.ErrChanged) {
 		if now, unread := s.ReadGap(ctx); unread == nil && now == nil {
@@ -178,7 +178,7 @@ func (s Store) CloseGap(ctx context.Context, gap *OpenGap) error {
 // rows, and closing would forget them. The error then wraps publish.ErrChanged.
 //
 // The exception is a change by NarrowGap. It adds no row, so the narrowed gap is closed too.
-func (s Store) closeExamined(ctx context.Context, examined *OpenGap, dismissed time.Time) error {
+func (s Writer) closeExamined(ctx context.Context, examined *OpenGap, dismissed time.Time) error {
 	err := s.putGap(ctx, &OpenGap{Dismissed: dismissed, version: examined.version})
 	if !errors.Is(err, publish.ErrChanged) {
 		return err
@@ -196,7 +196,7 @@ func (s Store) closeExamined(ctx context.Context, examined *OpenGap, dismissed t
 //
 // It also closes examined, the gap that the operator was shown. If examined is nil, it closes nothing: a gap that has opened since stays
 // open. The error wraps publish.ErrChanged if another process has written the record since it was read.
-func (s Store) RecordDismissal(ctx context.Context, at time.Time, examined *OpenGap) (err error) {
+func (s Writer) RecordDismissal(ctx context.Context, at time.Time, examined *OpenGap) (err error) {
 	if examined != nil {
 		return s.closeExamined(ctx, examined, at)
 	}

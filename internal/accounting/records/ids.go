@@ -128,7 +128,7 @@ func (s Store) CurrentIDs(ctx context.Context, sql *pgx.Conn, o *source.Outbox) 
 //
 // A nil error does not prove that the record was stored. It is no error if JetStream refuses the write, or if another instance has written
 // first.
-func (s Store) RecordIDs(ctx context.Context, sql *pgx.Conn, all IDs, o *source.Outbox, t *outboxsql.Table) (missing.PublishedAs, error) {
+func (s Writer) RecordIDs(ctx context.Context, sql *pgx.Conn, all IDs, o *source.Outbox, t *outboxsql.Table) (missing.PublishedAs, error) {
 	stored, err := all.Of(o.Table.Name)
 	if err != nil || t == nil {
 		return stored, err
@@ -138,7 +138,7 @@ func (s Store) RecordIDs(ctx context.Context, sql *pgx.Conn, all IDs, o *source.
 		return next, err
 	}
 	key := parking.IDsKey(s.sourceName(), o.Table.Name)
-	_, err = IDsRecord(key, o.Table.Name).Write(ctx, s.conn, next, all.versions[key])
+	_, err = IDsRecord(key, o.Table.Name).Write(ctx, s.lock, s.conn, next, all.versions[key])
 	switch {
 	case errors.Is(err, publish.ErrChanged): // another instance has just stored the same update
 	case errors.As(err, new(*jetstream.APIError)): // a full bucket does not stop publishing

@@ -59,7 +59,7 @@ func (s Store) CheckKind(ctx context.Context) error {
 
 // MarkPolled records in NATS that the source is polled.
 // It never rewrites an existing record, whose time identifies the source to other pollers: see AsPoller.
-func (s Store) MarkPolled(ctx context.Context) error {
+func (s Writer) MarkPolled(ctx context.Context) error {
 	record, err := s.readPolled(ctx)
 	if err != nil || kvrecord.Exists(record) {
 		return errorpolicy.FromNATS(err)
@@ -68,7 +68,7 @@ func (s Store) MarkPolled(ctx context.Context) error {
 	if record != nil {
 		deleted.Revision = record.Seq
 	}
-	_, err = s.polled().Write(ctx, s.conn, polledValue{}, deleted)
+	_, err = s.polled().Write(ctx, s.lock, s.conn, polledValue{}, deleted)
 	if errors.Is(err, publish.ErrChanged) { // another instance has just recorded it
 		return nil
 	}

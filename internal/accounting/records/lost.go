@@ -43,7 +43,7 @@ type Watched struct {
 
 // Watch stores which rows of a table are unpublished now, in place of the former list. The next count reports those that were deleted
 // meanwhile.
-func (s Store) Watch(ctx context.Context, table string, rows Watched) error {
+func (s Writer) Watch(ctx context.Context, table string, rows Watched) error {
 	err := s.ChangeVerified(ctx, table, func(v Verified) Verified {
 		v.Watched = rows
 		return v
@@ -66,7 +66,7 @@ func (v Verified) WithDeleted(ids []string) Verified {
 
 // DismissLost subtracts rows, the number that an operator was shown, from the lost rows of a table. If the operator saw 3, and 2 more were
 // lost since, these 2 are still reported.
-func (s Store) DismissLost(ctx context.Context, table string, rows int) error {
+func (s Writer) DismissLost(ctx context.Context, table string, rows int) error {
 	return s.ChangeVerified(ctx, table, func(v Verified) Verified {
 		if v.Lost.Rows <= rows {
 			v.Lost = Lost{}
@@ -80,7 +80,7 @@ func (s Store) DismissLost(ctx context.Context, table string, rows int) error {
 
 // BeginVerifiedAnew erases how far verification has come in a table, so that it starts again after the rows that exist by then. Its
 // Findings stay.
-func (s Store) BeginVerifiedAnew(ctx context.Context, table string) error {
+func (s Writer) BeginVerifiedAnew(ctx context.Context, table string) error {
 	return kvrecord.UnlessDamaged(s.ChangeVerified(ctx, table, Verified.Findings))
 }
 

@@ -16,13 +16,13 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// Store reads and writes the records that NATS holds about one source: its kind and owner, its gap, takeovers and boundaries, and its
-// parked rows.
+// Store reads the records that NATS holds about one source: its kind and owner, its gap, takeovers and boundaries, and its parked rows.
 type Store struct {
 	source *source.Source
 	conn   *publish.Conn
@@ -33,6 +33,15 @@ type Store struct {
 
 // Of returns the Store for the records of src in the NATS server of conn. It reads nothing yet.
 func Of(src *source.Source, conn *publish.Conn) Store { return Store{source: src, conn: conn} }
+
+// Writer is a Store that also writes. It checks the start lock before each write.
+type Writer struct {
+	Store
+	lock *slotlock.Lock
+}
+
+// Under returns the Writer for a process that holds lock, which may be slotlock.None.
+func (s Store) Under(lock *slotlock.Lock) Writer { return Writer{s, lock} }
 
 func (s Store) sourceName() string { return s.source.Config.Source.Name }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
@@ -41,7 +42,7 @@ var withPolling = strings.Replace(withSlot, "{name: app}", "{name: app, kind: po
 
 // scene is a source with two outboxes, whose records the test writes. No bridge runs.
 type scene struct {
-	records.Store
+	records.Writer
 	t             *testing.T
 	source        *source.Source
 	outbox, other *source.Outbox
@@ -81,7 +82,7 @@ func open(t *testing.T, config, url string) *scene {
 	s.kv, err = s.conn.JetStream().KeyValue(t.Context(), publish.ParkedBucket)
 	s.must(err)
 	s.source = src
-	s.Store, s.outbox, s.other = records.Of(src, s.conn), src.Outboxes[0], src.Outboxes[1]
+	s.Writer, s.outbox, s.other = records.Of(src, s.conn).Under(slotlock.None), src.Outboxes[0], src.Outboxes[1]
 	return s
 }
 

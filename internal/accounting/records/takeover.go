@@ -45,15 +45,15 @@ func (s Store) connect(ctx context.Context) (sql *pgx.Conn, done func(), err err
 }
 
 // RecordNoTakeover stores an empty takeover, which says that no other relay has finished any row of the outbox. An existing record stays.
-func (s Store) RecordNoTakeover(ctx context.Context, o *source.Outbox) error {
+func (s Writer) RecordNoTakeover(ctx context.Context, o *source.Outbox) error {
 	if stored, err := s.Takeover(ctx, o); stored.Recorded || err != nil { // do not even try a write, which a full bucket would refuse
 		return errorpolicy.FromNATS(kvrecord.UnlessDamaged(err))
 	}
 	return s.putTakeover(ctx, o, outboxsql.Takeover{}, kvrecord.Version{})
 }
 
-func (s Store) putTakeover(ctx context.Context, o *source.Outbox, k outboxsql.Takeover, over kvrecord.Version) error {
-	_, err := s.takeover(o).Write(ctx, s.conn, k, over)
+func (s Writer) putTakeover(ctx context.Context, o *source.Outbox, k outboxsql.Takeover, over kvrecord.Version) error {
+	_, err := s.takeover(o).Write(ctx, s.lock, s.conn, k, over)
 	if errors.Is(err, publish.ErrChanged) { // another instance has stored its takeover first, and that one stays
 		return nil
 	}
@@ -70,7 +70,7 @@ func (s Store) putTakeover(ctx context.Context, o *source.Outbox, k outboxsql.Ta
 //
 // It does nothing if the record is sound or absent, or if the table cannot be read. It waits only a second for a lock, because a later
 // start can renew the record too.
-func (s Store) RenewTakeover(ctx context.Context, o *source.Outbox) error {
+func (s Writer) RenewTakeover(ctx context.Context, o *source.Outbox) error {
 	_, err := s.Takeover(ctx, o)
 	damaged := kvrecord.Damage(err)
 	if damaged == nil {
@@ -109,7 +109,7 @@ func (s Store) RenewTakeover(ctx context.Context, o *source.Outbox) error {
 // their loss. So first is asked both before and after the table is read.
 //
 // Nothing is stored if the table cannot be read as configured, or if another instance has written first. That is no error.
-func (s Store) RecordTakeover(ctx context.Context, o *source.Outbox, began outboxsql.Beginning, first func() (bool, error)) error {
+func (s Writer) RecordTakeover(ctx context.Context, o *source.Outbox, began outboxsql.Beginning, first func() (bool, error)) error {
 	_, version, err := s.takeover(o).Read(ctx, s.conn)
 	if kvrecord.UnlessDamaged(err) != nil {
 		return errorpolicy.FromNATS(err)
@@ -139,7 +139,7 @@ func (s Store) RecordTakeover(ctx context.Context, o *source.Outbox, began outbo
 //
 // It records nothing if left is zero, or if the outbox has no takeover. A takeover holds only one Absence. After a second one, it reaches
 // from the first departure to the last return.
-func (s Store) RecordReturn(ctx context.Context, o *source.Outbox, left outboxsql.Moment) error {
+func (s Writer) RecordReturn(ctx context.Context, o *source.Outbox, left outboxsql.Moment) error {
 	if !o.TakesOver() || left == (outboxsql.Moment{}) {
 		return nil
 	}

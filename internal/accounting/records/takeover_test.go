@@ -5,6 +5,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
@@ -89,7 +90,7 @@ func TestNoTakeoverIsRecordedFromATableThatCannotBeRead(t *testing.T) {
 		t.Run(kind, func(t *testing.T) {
 			s := newSceneWithTables(t, config)
 			s.insertDone()
-			store := s.ReadingOn(s.sql)
+			store := s.ReadingOn(s.sql).Under(slotlock.None)
 			for _, obstacle := range []string{"SET ROLE pg_monitor", "RESET ROLE; ALTER TABLE outbox RENAME TO away"} {
 				_, err := s.sql.Exec(t.Context(), obstacle)
 				s.must(err)

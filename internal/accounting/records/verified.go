@@ -123,7 +123,7 @@ func (s Store) ReadVerified(ctx context.Context, table string) (Verified, error)
 // The damaged record may have listed missing rows, and that list alone kept tidegate maintain from deleting them. So RestartVerified first
 // calls doubt, which must mark every row that is not known to be done as unproven in the boundary. If doubt fails, or there is no boundary,
 // the record stays.
-func (s Store) RestartVerified(ctx context.Context, o *source.Outbox, doubt func() error) error {
+func (s Writer) RestartVerified(ctx context.Context, o *source.Outbox, doubt func() error) error {
 	_, err := s.ReadVerified(ctx, o.Table.Name)
 	damaged := kvrecord.Damage(err)
 	if damaged == nil {
@@ -141,19 +141,19 @@ func (s Store) RestartVerified(ctx context.Context, o *source.Outbox, doubt func
 	}
 	s.source.Log.Warn("beginning a damaged record anew; older rows are kept until they are found in the stream", "table", o.Table.Name, "error", damaged,
 		"hint", "tidegate verify shows whether rows are missing")
-	_, err = s.verified(o.Table.Name).Write(ctx, s.conn, Verified{Lapse: VerifyInDoubt}, kvrecord.Version{Revision: damaged.Revision})
+	_, err = s.verified(o.Table.Name).Write(ctx, s.lock, s.conn, Verified{Lapse: VerifyInDoubt}, kvrecord.Version{Revision: damaged.Revision})
 	return errorpolicy.FromNATS(err)
 }
 
 // ChangeVerified reads the record of verification of a table, passes it to change, and stores the result. If another process has written
 // the record in the meantime, it calls change again.
-func (s Store) ChangeVerified(ctx context.Context, table string, change func(Verified) Verified) error {
-	return errorpolicy.FromNATS(s.verified(table).Change(ctx, s.conn, change))
+func (s Writer) ChangeVerified(ctx context.Context, table string, change func(Verified) Verified) error {
+	return errorpolicy.FromNATS(s.verified(table).Change(ctx, s.lock, s.conn, change))
 }
 
 // DropMissing takes rows off the list of those that verification has found missing in an outbox. Call it once they are stored, parked,
 // deleted or dismissed. The list keeps tidegate maintain from deleting them.
-func (s Store) DropMissing(ctx context.Context, o *source.Outbox, rows outboxsql.MissingRows) error {
+func (s Writer) DropMissing(ctx context.Context, o *source.Outbox, rows outboxsql.MissingRows) error {
 	if rows.IsZero() {
 		return nil
 	}
@@ -168,7 +168,7 @@ func (s Store) DropMissing(ctx context.Context, o *source.Outbox, rows outboxsql
 // neither a message nor an entry, so verification would call it missing. With the note, it counts rows up to that time as in doubt instead.
 //
 // Nothing is recorded if verification has not begun, or if the row is older than the cut Earlier: no round can call it missing then.
-func (s Store) RecordForgotten(ctx context.Context, table string, committed time.Time) error {
+func (s Writer) RecordForgotten(ctx context.Context, table string, committed time.Time) error {
 	err := s.ChangeVerified(ctx, table, func(v Verified) Verified {
 		mayBeAhead := !v.Earlier.At.IsZero() && committed.After(v.Earlier.At)
 		if mayBeAhead && committed.After(v.Forgotten) {

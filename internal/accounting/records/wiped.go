@@ -14,7 +14,7 @@ import (
 //
 //   - The open gap already covers these losses. A running recovery may have opened it, and could not close it after another write.
 //   - Another instance has begun to poll. That instance has stored the gap, and an operator may have repaired and closed it since.
-func (s Store) OpenPolledGap(ctx context.Context, gap *missing.Gap) error {
+func (s Writer) OpenPolledGap(ctx context.Context, gap *missing.Gap) error {
 	open, err := s.readGap(ctx)
 	if err != nil {
 		return err
@@ -49,7 +49,7 @@ func (s Store) ClosedGap(ctx context.Context) (*OpenGap, error) {
 
 // OpenGapOver ends gap at the present moment, and merges it into a record that the caller has read. It writes nothing if another process
 // has written the record since. That process has found the same loss, or has repaired it.
-func (s Store) OpenGapOver(ctx context.Context, read *OpenGap, gap *missing.Gap) error {
+func (s Writer) OpenGapOver(ctx context.Context, read *OpenGap, gap *missing.Gap) error {
 	sql, err := s.source.ConnectSQL(ctx, "takeover")
 	if err != nil {
 		return err

@@ -14,6 +14,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/accounting/tally"
 	"github.com/tidegate-cdc/tidegate/internal/accounting/unsent"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -124,7 +125,7 @@ func (r *Round) cutOne(ctx context.Context, o *outbox, known *catalog, end strea
 
 	// The record is damaged, so its list of missing rows is lost. RestartVerification marks as unproven every present row that is not known
 	// to be done. The new record then compares the rows after the cut. The cut was taken first, so no row falls between the two.
-	if err := (&unsent.Recorder{Source: r.Source, NATS: r.NATS, SQL: r.SQL}).RestartVerification(ctx, o.source); err != nil {
+	if err := (&unsent.Recorder{Source: r.Source, NATS: r.NATS, SQL: r.SQL}).RestartVerification(ctx, slotlock.None, o.source); err != nil {
 		return err
 	}
 	return r.fitRecord(ctx, o, cp)
@@ -145,7 +146,7 @@ func (r *Round) prepareHandover(ctx context.Context, o *outbox, v records.Verifi
 func (r *Round) fitRecord(ctx context.Context, o *outbox, cp *publish.Checkpoint) error {
 	var before records.Verified
 	var unread error
-	err := records.Of(r.Source, r.NATS).ChangeVerified(ctx, o.name, func(stored records.Verified) records.Verified {
+	err := records.Of(r.Source, r.NATS).Under(slotlock.None).ChangeVerified(ctx, o.name, func(stored records.Verified) records.Verified {
 		if unread = r.prepareHandover(ctx, o, stored); unread != nil {
 			return stored
 		}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 )
 
 // passResult is the verdict on the rows for which a pass has found no message.
@@ -89,7 +90,7 @@ func (r *Round) save(ctx context.Context, o *outbox) error {
 	o.found += int64(len(o.rows.foundAt))
 
 	outdated := false
-	err := records.Of(r.Source, r.NATS).ChangeVerified(ctx, o.name, func(stored records.Verified) records.Verified {
+	err := records.Of(r.Source, r.NATS).Under(slotlock.None).ChangeVerified(ctx, o.name, func(stored records.Verified) records.Verified {
 		movedByAnother := stored.After != began.After || !stored.Last.At.Equal(began.Last.At)
 		outdated = movedByAnother || !stored.Forgotten.Equal(began.Forgotten)
 		if outdated {

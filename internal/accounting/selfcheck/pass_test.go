@@ -16,6 +16,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/accounting/tally"
 	"github.com/tidegate-cdc/tidegate/internal/accounting/unsent"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
@@ -100,7 +101,7 @@ func (u *unbridged) begin(columns string) {
 
 func (u *unbridged) change(edit func(*records.Verified)) {
 	u.Helper()
-	u.must(u.store.ChangeVerified(u.Context(), "public.outbox", func(v records.Verified) records.Verified {
+	u.must(u.store.Under(slotlock.None).ChangeVerified(u.Context(), "public.outbox", func(v records.Verified) records.Verified {
 		edit(&v)
 		return v
 	}))
@@ -195,7 +196,7 @@ func TestANewRowWithoutAMessageIsNotAlwaysMissing(t *testing.T) {
 	u.begin(bySequence)
 	described, err := u.round.Source.Describe(ctx, u.round.SQL)
 	u.must(err)
-	u.must((&unsent.Recorder{Source: u.round.Source, NATS: u.round.NATS, SQL: u.round.SQL}).RecordBoundaries(ctx, described))
+	u.must((&unsent.Recorder{Source: u.round.Source, NATS: u.round.NATS, SQL: u.round.SQL}).RecordBoundaries(ctx, slotlock.None, described))
 	u.exec(insertNew)
 	_, err = u.js.Publish(ctx, "$KV."+publish.ParkedBucket+"."+parking.VerifiedKey("app", "public.outbox"), []byte("garbage"))
 	u.must(err)

@@ -7,6 +7,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -34,7 +35,7 @@ func TestARestartKeepsOnlyARecordThatStillApplies(t *testing.T) {
 		"a restored database":   func(v *records.Verified) { v.Last.XID += 1 << 30 },
 		"an obstacle that ends": func(v *records.Verified) { v.Obstacle = records.VerifyNoSelect },
 	} {
-		c.must(store.ChangeVerified(t.Context(), "public.outbox", func(records.Verified) records.Verified {
+		c.must(store.Under(slotlock.None).ChangeVerified(t.Context(), "public.outbox", func(records.Verified) records.Verified {
 			v := sound
 			spoil(&v)
 			return v

@@ -13,6 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -196,7 +197,7 @@ func (c *Counter) updateParts(ctx context.Context, sql *pgx.Conn, conn *publish.
 		return err
 	})
 	if err == nil && c.MayRecord && !maps.Equal(parts, b.Parts) {
-		err = records.Of(c.Source, conn).ChangeBoundary(ctx, o, withParts(b, parts))
+		err = records.Of(c.Source, conn).Under(slotlock.None).ChangeBoundary(ctx, o, withParts(b, parts))
 	}
 	for _, part := range parts {
 		c.StaleUntil = max(c.StaleUntil, part.StaleUntil)

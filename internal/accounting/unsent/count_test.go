@@ -15,6 +15,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/compare/rowstate"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -51,7 +52,7 @@ func (s *scene) wantCount(want string) {
 
 func (s *scene) recordMissing(table string, rows outboxsql.MissingRows) {
 	s.Helper()
-	s.must(s.records().ChangeVerified(s.Context(), table, func(v records.Verified) records.Verified {
+	s.must(s.records().Under(slotlock.None).ChangeVerified(s.Context(), table, func(v records.Verified) records.Verified {
 		v.Missing = rows
 		return v
 	}))
@@ -169,7 +170,7 @@ func TestALossSaysIfRowsWereNotWatched(t *testing.T) {
 		s.wantCount(fmt.Sprint("outbox:added_outbox:", c.rows))
 		s.exec("DELETE FROM outbox WHERE id = '1'")
 		s.wantCount(fmt.Sprint("outbox:added_outbox:", c.rows-1, " outbox:deleted:1+"))
-		s.must(s.records().DismissLost(t.Context(), "public.outbox", 1))
+		s.must(s.records().Under(slotlock.None).DismissLost(t.Context(), "public.outbox", 1))
 	}
 }
 
@@ -222,7 +223,7 @@ func TestARowIsNotCalledDeletedInDoubt(t *testing.T) {
 		{"the table is missing", "RESET ROLE; ALTER TABLE other RENAME TO away", present, 0},
 	} {
 		s.exec(c.sql)
-		s.must(s.records().ChangeVerified(t.Context(), "public.other", func(records.Verified) records.Verified {
+		s.must(s.records().Under(slotlock.None).ChangeVerified(t.Context(), "public.other", func(records.Verified) records.Verified {
 			return records.Verified{Scope: records.VerifiedScope{Keys: c.listedAs}, Watched: records.Watched{IDs: []string{"1"}}}
 		}))
 		lost, err := unsent.ReadLosses(t.Context(), s.source, s.sql, s.conn, s.source.Outboxes, false)

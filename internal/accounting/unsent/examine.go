@@ -12,6 +12,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/compare/rowstate"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
@@ -96,7 +97,7 @@ func (e *examination) readKeys(ctx context.Context, tx pgx.Tx, rule rowstate.Rul
 // recordRequeued adds to the boundary the ids of the rows that were made pending again and have no message. It does nothing if another
 // process has changed Boundary.Withheld since the comparison, because the result may be out of date then.
 func (e *examination) recordRequeued(ctx context.Context, lacking *missing.Keys) error {
-	return records.Of(e.Source, e.conn).ChangeBoundary(ctx, e.outbox, func(b outboxsql.Boundary) outboxsql.Boundary {
+	return records.Of(e.Source, e.conn).Under(slotlock.None).ChangeBoundary(ctx, e.outbox, func(b outboxsql.Boundary) outboxsql.Boundary {
 		if !reflect.DeepEqual(b.Withheld, e.boundary.Withheld) {
 			return b
 		}
@@ -116,7 +117,7 @@ func (e *examination) dropFound(ctx context.Context, lacking *missing.Keys) erro
 		lacks[event.KeyID(key)] = true
 	}
 	found := slices.DeleteFunc(slices.Clone(e.boundary.Missing.IDs), func(id string) bool { return lacks[id] })
-	return records.Of(e.Source, e.conn).DropMissing(ctx, e.outbox, outboxsql.MissingRows{IDs: found})
+	return records.Of(e.Source, e.conn).Under(slotlock.None).DropMissing(ctx, e.outbox, outboxsql.MissingRows{IDs: found})
 }
 
 // settle clears the boundary's unsent rows once all of them have a message, as after a recovery. tidegate maintain may then delete them. It
@@ -160,7 +161,7 @@ func (e *examination) recordSettled(ctx context.Context, s outboxsql.Settlement,
 		}
 	}
 
-	if err := records.Of(e.Source, e.conn).Settle(ctx, e.outbox, s); err != nil || !searchUnproven {
+	if err := records.Of(e.Source, e.conn).Under(slotlock.None).Settle(ctx, e.outbox, s); err != nil || !searchUnproven {
 		return err
 	}
 	e.Source.Log.Info("looked for unproven rows in the stream", "table", t.Name, "not_found", lacking.Count(rowstate.Unproven), "complete", !lacking.Incomplete[rowstate.Unproven])

@@ -14,6 +14,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -66,8 +67,8 @@ func Added(src *source.Source, cp *publish.Checkpoint) map[*source.Outbox]bool {
 //
 // A caller that resumes a slot must already hold it. Until then, an instance with other settings may pass over rows that the new boundary
 // would count as sent. described must have been read after the slot was created or acquired.
-func (r *Recorder) RecordBoundaries(ctx context.Context, described source.Described) (err error) {
-	r.recordLeaving(ctx)
+func (r *Recorder) RecordBoundaries(ctx context.Context, lock *slotlock.Lock, described source.Described) (err error) {
+	r.recordLeaving(ctx, lock)
 	r.recorded = map[*source.Outbox]outboxsql.Selection{}
 	added := Added(r.Source, r.Checkpoint)
 	for _, o := range r.Source.Kept() {
@@ -77,9 +78,9 @@ func (r *Recorder) RecordBoundaries(ctx context.Context, described source.Descri
 		}
 		r.recorded[o] = t.Selection()
 		if r.Checkpoint == nil || added[o] {
-			err = r.join(ctx, o, t)
+			err = r.join(ctx, lock, o, t)
 		} else {
-			err = r.update(ctx, o, t)
+			err = r.update(ctx, lock, o, t)
 		}
 		if damaged := kvrecord.Damage(err); damaged != nil { // the damaged record stays, and tidegate maintain deletes no row meanwhile
 			r.Source.Log.Warn("cannot record which rows are older than the slot", "table", o.Table.Name, "error", damaged, "hint", damaged.Hint)
@@ -88,7 +89,7 @@ func (r *Recorder) RecordBoundaries(ctx context.Context, described source.Descri
 		if err != nil {
 			return fmt.Errorf("record which rows of %s are older than the slot: %w", o.Table.Name, err)
 		}
-		if err := r.RestartVerification(ctx, o); err != nil {
+		if err := r.RestartVerification(ctx, lock, o); err != nil {
 			r.Source.Log.Warn("cannot check the record of verification", "table", o.Table.Name, "error", err)
 		}
 	}
@@ -97,7 +98,7 @@ func (r *Recorder) RecordBoundaries(ctx context.Context, described source.Descri
 
 // join stores the boundary of an outbox that the slot publishes from now on.
 // That is each outbox at a first start, and later one that was added or has returned. It overwrites a stored boundary.
-func (r *Recorder) join(ctx context.Context, o *source.Outbox, t *outboxsql.Table) error {
+func (r *Recorder) join(ctx context.Context, lock *slotlock.Lock, o *source.Outbox, t *outboxsql.Table) error {
 	unsent := t.Unpublished()
 	// At a first start, no row is recorded as unsent: slot.snapshot decides whether the pending rows are copied, or skipped on purpose. For
 	// an outbox that is added later, all pending rows are unsent, because a bridge that did not know the outbox has confirmed the slot past
@@ -111,10 +112,10 @@ func (r *Recorder) join(ctx context.Context, o *source.Outbox, t *outboxsql.Tabl
 		err = r.addOpenTransactions(ctx, &b)
 	}
 	if err == nil && r.Checkpoint != nil {
-		err = r.rejoin(ctx, o, &b)
+		err = r.rejoin(ctx, lock, o, &b)
 	}
 	if err == nil && r.Checkpoint != nil { // another relay may have published its rows meanwhile, so do not call those missing
-		err = records.Of(r.Source, r.NATS).BeginVerifiedAnew(ctx, t.Name)
+		err = records.Of(r.Source, r.NATS).Under(lock).BeginVerifiedAnew(ctx, t.Name)
 	}
 	if err == nil && r.Checkpoint == nil && r.Source.Config.Slot.Snapshot == "skip" {
 		err = r.noteSkipped(ctx, t, &b)
@@ -122,7 +123,7 @@ func (r *Recorder) join(ctx context.Context, o *source.Outbox, t *outboxsql.Tabl
 	if err != nil {
 		return err
 	}
-	return records.Of(r.Source, r.NATS).ChangeBoundary(ctx, o, func(outboxsql.Boundary) outboxsql.Boundary { return b })
+	return records.Of(r.Source, r.NATS).Under(lock).ChangeBoundary(ctx, o, func(outboxsql.Boundary) outboxsql.Boundary { return b })
 }
 
 // noteSkipped records in b the pending rows that a first start does not publish, because of slot.snapshot: skip. It sets b.BeforeStart
@@ -181,7 +182,7 @@ func (r *Recorder) addOpenTransactions(ctx context.Context, b *outboxsql.Boundar
 
 // update brings the boundary of an outbox up to date with its table and its settings.
 // If the stored one still applies, only its Selection changes. Otherwise a failure to derive or store a new one is only logged.
-func (r *Recorder) update(ctx context.Context, o *source.Outbox, t *outboxsql.Table) error {
+func (r *Recorder) update(ctx context.Context, lock *slotlock.Lock, o *source.Outbox, t *outboxsql.Table) error {
 	b, err := t.BoundaryAsOpened()
 	if err != nil {
 		return err
@@ -189,7 +190,7 @@ func (r *Recorder) update(ctx context.Context, o *source.Outbox, t *outboxsql.Ta
 
 	var stored outboxsql.Boundary
 	outdated := false
-	err = records.Of(r.Source, r.NATS).ChangeBoundary(ctx, o, func(now outboxsql.Boundary) outboxsql.Boundary {
+	err = records.Of(r.Source, r.NATS).Under(lock).ChangeBoundary(ctx, o, func(now outboxsql.Boundary) outboxsql.Boundary {
 		stored, outdated = now, !now.Applies(t, b)
 		if !outdated {
 			now.Selection = b.Selection
@@ -201,7 +202,7 @@ func (r *Recorder) update(ctx context.Context, o *source.Outbox, t *outboxsql.Ta
 	}
 
 	if b, err = r.Derive(ctx, o, t, stored); err == nil {
-		err = records.Of(r.Source, r.NATS).ChangeBoundary(ctx, o, func(outboxsql.Boundary) outboxsql.Boundary { return b })
+		err = records.Of(r.Source, r.NATS).Under(lock).ChangeBoundary(ctx, o, func(outboxsql.Boundary) outboxsql.Boundary { return b })
 	}
 	if err != nil { // safe to go on: while no boundary applies, tidegate maintain keeps every row
 		r.Source.Log.Warn("cannot record which rows are older than the slot; tidegate maintain may keep published rows", "table", o.Table.Name, "error", err)

@@ -14,6 +14,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/compare/rowstate"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
@@ -105,7 +106,7 @@ func (l Losses) Add(ctx context.Context, ids []string, more bool) error {
 func (l Losses) record(ctx context.Context, gone []string, change func(records.Verified) records.Verified) (all records.Lost, err error) {
 	table := l.Outbox.Table.Name
 	l.Source.Log.Warn("rows were deleted before they were published", "table", table, "rows", len(gone), "ids", gone, "hint", "tidegate status shows what to do")
-	err = records.Of(l.Source, l.NATS).ChangeVerified(ctx, table, func(stored records.Verified) records.Verified {
+	err = records.Of(l.Source, l.NATS).Under(slotlock.None).ChangeVerified(ctx, table, func(stored records.Verified) records.Verified {
 		stored = change(stored)
 		all = stored.Lost
 		return stored
@@ -187,7 +188,7 @@ func (c *Counter) noteLost(ctx context.Context, l Losses, v records.Verified, la
 	if most := records.MostIDs(l.NATS); len(watched.IDs) > most {
 		watched = records.Watched{IDs: watched.IDs[:most], More: true}
 	}
-	return records.Of(c.Source, l.NATS).Watch(ctx, l.Outbox.Table.Name, watched)
+	return records.Of(c.Source, l.NATS).Under(slotlock.None).Watch(ctx, l.Outbox.Table.Name, watched)
 }
 
 // DescribeLost says how many rows of a table are lost, and names some.

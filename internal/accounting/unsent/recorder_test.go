@@ -7,6 +7,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -48,7 +49,7 @@ func TestUnsentRowsOutliveRestartsAndIncidents(t *testing.T) {
 	s.exec("DELETE FROM outbox WHERE id = 'unverified'; INSERT INTO outbox (id, status) VALUES ('withheld', 'FAILED')")
 	restored := s.recorder(both)
 	restored.Replaced = true
-	s.must(restored.Doubt(t.Context(), s.source.Outboxes))
+	s.must(restored.Doubt(t.Context(), slotlock.None, s.source.Outboxes))
 	s.exec("UPDATE outbox SET status = 'NEW' WHERE id = 'withheld'")
 	s.wantKept("after a restore from a dump", s.boundary(), doubted+" withheld:unproven")
 }
@@ -62,9 +63,9 @@ func TestARestoreLeavesNoRecordOfTheUndoneTransactions(t *testing.T) {
 		b.Withheld, b.AddedOutbox = undone, undone
 		b.BeforeStart = undone
 	})
-	s.must(s.records().Watch(t.Context(), "public.outbox", records.Watched{IDs: []string{"undone"}}))
+	s.must(s.records().Under(slotlock.None).Watch(t.Context(), "public.outbox", records.Watched{IDs: []string{"undone"}}))
 
-	s.must(s.recorder(nil).Doubt(t.Context(), s.source.Outboxes))
+	s.must(s.recorder(nil).Doubt(t.Context(), slotlock.None, s.source.Outboxes))
 	b := s.boundary()
 	for _, set := range []outboxsql.RowSet{b.Withheld, b.AddedOutbox, b.BeforeStart} {
 		if set.XID == 0 || set.XID >= undone.XID {
@@ -119,7 +120,7 @@ func TestWhatTheRecordsOfAReleaseWithoutBoundariesProve(t *testing.T) {
 
 	var plain publish.Checkpoint
 	s.wantKept("without a takeover", derive(plain, false), "row:unproven")
-	s.must(s.records().RecordNoTakeover(t.Context(), s.outbox))
+	s.must(s.records().Under(slotlock.None).RecordNoTakeover(t.Context(), s.outbox))
 	s.wantKept("with one", derive(plain, false), "")
 	s.wantKept("after a lost slot", derive(plain, true), "row:unproven")
 	s.wantKept("after an accepted loss", derive(publish.Checkpoint{AcceptedAt: time.Unix(1, 0)}, false), "row:unproven")
@@ -151,7 +152,7 @@ func TestNoBoundaryIsMadeForATableThatWasNotExamined(t *testing.T) {
 	t.Parallel()
 	s := newScene(t)
 	s.exec("ALTER TABLE other RENAME TO away; INSERT INTO outbox VALUES ('row')")
-	s.must(s.recorder(nil).Doubt(t.Context(), s.source.Outboxes))
+	s.must(s.recorder(nil).Doubt(t.Context(), slotlock.None, s.source.Outboxes))
 	if b := s.boundary(); !b.Unproven.IsZero() {
 		t.Errorf("an incident has made the boundary %+v", b)
 	}

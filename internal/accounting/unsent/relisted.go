@@ -9,13 +9,14 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 // recordLeaving records how far the slot has published the outboxes that the configuration no longer lists. Without that record, more of
 // their rows count as unsent when they return.
-func (r *Recorder) recordLeaving(ctx context.Context) {
+func (r *Recorder) recordLeaving(ctx context.Context, lock *slotlock.Lock) {
 	var known slot.Catalog
 	if r.Checkpoint == nil || json.Unmarshal(r.Checkpoint.Catalog, &known) != nil {
 		return
@@ -25,7 +26,7 @@ func (r *Recorder) recordLeaving(ctx context.Context) {
 		if slices.Contains(r.Source.Slot.Tables, table) {
 			continue
 		}
-		if err := records.Of(r.Source, r.NATS).RecordLeft(ctx, table, left); err != nil {
+		if err := records.Of(r.Source, r.NATS).Under(lock).RecordLeft(ctx, table, left); err != nil {
 			r.Source.Log.Warn("cannot record how far a removed outbox was published", "table", table, "error", err)
 		}
 	}
@@ -39,7 +40,7 @@ func (r *Recorder) recordLeaving(ctx context.Context) {
 //
 // The moment of leaving comes from the stored boundary, or else from the outbox's last event. If neither shows one, b stays as it is.
 // rejoin may also write the takeover (RecordReturn). The caller stores b.
-func (r *Recorder) rejoin(ctx context.Context, o *source.Outbox, b *outboxsql.Boundary) error {
+func (r *Recorder) rejoin(ctx context.Context, lock *slotlock.Lock, o *source.Outbox, b *outboxsql.Boundary) error {
 	stored, err := records.Of(r.Source, r.NATS).StoredBoundary(ctx, o)
 	if err != nil {
 		return err
@@ -48,7 +49,7 @@ func (r *Recorder) rejoin(ctx context.Context, o *source.Outbox, b *outboxsql.Bo
 	if stored.Of != b.Of { // the table was recreated, as by a restore from a dump, so the transaction id is not valid
 		left.XID = 0
 	}
-	if err := records.Of(r.Source, r.NATS).ReadingOn(r.SQL).RecordReturn(ctx, o, left); err != nil {
+	if err := records.Of(r.Source, r.NATS).ReadingOn(r.SQL).Under(lock).RecordReturn(ctx, o, left); err != nil {
 		return err
 	}
 

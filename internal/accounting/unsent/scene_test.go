@@ -14,6 +14,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/compare/rowstate"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
@@ -117,7 +118,7 @@ func (s *scene) start(cp *publish.Checkpoint) {
 	s.Helper()
 	described, err := s.source.Describe(s.Context(), s.sql)
 	s.must(err)
-	s.must(s.recorder(cp).RecordBoundaries(s.Context(), described))
+	s.must(s.recorder(cp).RecordBoundaries(s.Context(), slotlock.None, described))
 }
 
 func (s *scene) boundary() outboxsql.Boundary {
@@ -129,7 +130,7 @@ func (s *scene) boundary() outboxsql.Boundary {
 
 func (s *scene) editBoundary(edit func(*outboxsql.Boundary)) {
 	s.Helper()
-	s.must(s.records().ChangeBoundary(s.Context(), s.outbox, func(b outboxsql.Boundary) outboxsql.Boundary {
+	s.must(s.records().Under(slotlock.None).ChangeBoundary(s.Context(), s.outbox, func(b outboxsql.Boundary) outboxsql.Boundary {
 		edit(&b)
 		return b
 	}))

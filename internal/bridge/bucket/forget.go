@@ -6,6 +6,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -65,7 +66,7 @@ func Forget(ctx context.Context, b *instance.Resources, saved *publish.Checkpoin
 // recordForgotten keeps continuous verification from reporting the rows, unless the bucket is full.
 func recordForgotten(ctx context.Context, b *instance.Resources, youngest map[string]time.Time) error {
 	for table, committed := range youngest {
-		err := records.Of(b.Source, b.Conn).RecordForgotten(ctx, table, committed)
+		err := records.Of(b.Source, b.Conn).Under(slotlock.None).RecordForgotten(ctx, table, committed)
 		if err != nil && !isFull(err) {
 			return err
 		}

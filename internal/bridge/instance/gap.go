@@ -4,13 +4,14 @@ import (
 	"context"
 
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/process/notice"
 )
 
 // ShowGap reads whether the source has an open gap, and reports it. It narrows one whose rows a replay has published.
 func (r *Resources) ShowGap(ctx context.Context) error {
-	gap, err := records.Of(r.Source, r.Conn).NarrowGap(ctx)
+	gap, err := records.Of(r.Source, r.Conn).Under(slotlock.None).NarrowGap(ctx)
 	if r.ReportDamage(err) { // no new row depends on it
 		r.hasGap.Store(true)
 		return nil

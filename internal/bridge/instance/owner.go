@@ -11,6 +11,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
@@ -23,8 +24,8 @@ import (
 var ErrStartAgain = errors.New("start again")
 
 // FindServer records the server that postgres.url leads to.
-func (r *Resources) FindServer(ctx context.Context, sql *pgx.Conn) (err error) {
-	if r.Server, err = r.Source.ReadServer(ctx, sql); err == nil {
+func (r *Resources) FindServer(ctx context.Context, lock *slotlock.Lock, sql *pgx.Conn) (err error) {
+	if r.Server, err = r.Source.ReadServerOn(ctx, lock, sql); err == nil {
 		r.Guard.Saw(&r.Server)
 	}
 	return err

@@ -12,6 +12,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
@@ -203,13 +204,13 @@ func (l *LostRecords) Remove(ctx context.Context, conn *publish.Conn) error {
 		if !l.has(next.Stream) {
 			continue
 		}
-		if _, err := key.Write(ctx, conn, next.batchRecord, next.Version); err != nil && !errors.Is(err, publish.ErrChanged) {
+		if _, err := key.Write(ctx, slotlock.None, conn, next.batchRecord, next.Version); err != nil && !errors.Is(err, publish.ErrChanged) {
 			return err
 		}
 	}
 	for _, lost := range l.streamRecords {
 		next := streamRecord{AcceptedAt: time.Now(), LostUpTo: lost.end, Fingerprint: publish.Fingerprint{MaxAge: lost.maxAge}}
-		if _, err := lost.key.Write(ctx, conn, next, lost.version); err != nil {
+		if _, err := lost.key.Write(ctx, slotlock.None, conn, next, lost.version); err != nil {
 			return err
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
@@ -67,14 +68,14 @@ func (s *accepting) key(table string, part int) kvrecord.Record[batchRecord] {
 // recordBatch records a batch that began when its stream ended at after.
 func (s *accepting) recordBatch(table string, part int, after uint64) {
 	s.Helper()
-	s.must(s.key(table, part).Change(s.Context(), s.conn, func(batchRecord) batchRecord {
+	s.must(s.key(table, part).Change(s.Context(), slotlock.None, s.conn, func(batchRecord) batchRecord {
 		return batchRecord{Stream: s.src.Outbox(table).StreamName, span: span{After: after}}
 	}))
 }
 
 func (s *accepting) recordStream(name string, r streamRecord) {
 	s.Helper()
-	_, err := streamKey("app", name).Write(s.Context(), s.conn, r, kvrecord.Version{})
+	_, err := streamKey("app", name).Write(s.Context(), slotlock.None, s.conn, r, kvrecord.Version{})
 	s.must(err)
 }
 
@@ -108,7 +109,7 @@ func TestAnAcceptedLossChangesOnlyTheRecordsOfItsStream(t *testing.T) {
 
 	s.must(s.conn.JetStream().DeleteStream(t.Context(), "B"))
 	s.createStream("B", "b")
-	s.must(streamKey("app", "B").Change(t.Context(), s.conn, func(streamRecord) streamRecord { return streamRecord{LostUpTo: 1} }))
+	s.must(streamKey("app", "B").Change(t.Context(), slotlock.None, s.conn, func(streamRecord) streamRecord { return streamRecord{LostUpTo: 1} }))
 	for part, after := range []uint64{2, 5, 9, 7} {
 		s.recordBatch("public.a", part, after)
 	}

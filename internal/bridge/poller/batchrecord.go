@@ -14,6 +14,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgjson"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
@@ -240,7 +241,7 @@ func (w *worker) putRecord(ctx context.Context, t *table, key string, n batchRec
 		// widened to cover all later rows, and their batches search the stream.
 		n.Open, n.Interrupted = nil, &span{i.After, i.First, math.MaxInt64}
 	}
-	return batchKey(key, t.Outbox).Write(ctx, w.res.Conn, n, over)
+	return batchKey(key, t.Outbox).Write(ctx, slotlock.None, w.res.Conn, n, over)
 }
 
 // withMessages returns the batch's rows of one partition that must stay in its batch record: those that are finished, and those whose

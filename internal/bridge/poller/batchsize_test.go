@@ -5,6 +5,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 )
@@ -36,7 +37,7 @@ func TestAnAcceptedLossRewindsByBatchesOfTheConfiguredSize(t *testing.T) {
 	_, err := s.conn.JetStream().Publish(t.Context(), "outbox.order.a", nil)
 	s.must(err)
 	key := batchKey(parking.PollKey("app", "public.outbox", 0), src.Outboxes[0])
-	s.must(key.Change(t.Context(), s.conn, func(batchRecord) batchRecord { return batchRecord{Stream: "OUTBOX", span: span{After: 1 << 20}} }))
+	s.must(key.Change(t.Context(), slotlock.None, s.conn, func(batchRecord) batchRecord { return batchRecord{Stream: "OUTBOX", span: span{After: 1 << 20}} }))
 
 	lost, err := FindLostRecords(t.Context(), src, s.conn)
 	s.must(err)

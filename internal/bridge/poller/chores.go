@@ -9,6 +9,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/bucket"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/polled"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 )
 
@@ -58,7 +59,7 @@ func (c *chores) prepareBucket(ctx context.Context) error {
 	if err := c.res.Records().CheckKind(ctx); err != nil {
 		return err
 	}
-	if err := c.res.Records().MarkPolled(ctx); err != nil {
+	if err := c.res.Records().Under(slotlock.None).MarkPolled(ctx); err != nil {
 		return err
 	}
 	me, err := c.res.Records().AsPoller(ctx)

@@ -9,6 +9,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/pg/privilege"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
@@ -170,7 +171,7 @@ func (w *worker) recordMarking(ctx context.Context, t *table) {
 //
 // A failure is only logged, and the next batch tries again. The bucket may be full, and it gets room only if batches go on.
 func (w *worker) recordMark(ctx context.Context, t *table, seen polled.SeenMark) {
-	err := w.mappingKey(t).Change(ctx, w.res.Conn, func(r mappingRecord) mappingRecord {
+	err := w.mappingKey(t).Change(ctx, slotlock.None, w.res.Conn, func(r mappingRecord) mappingRecord {
 		// If another poller has already recorded that this column has marked rows, do not overwrite that. A later loss of the marks would
 		// go unnoticed.
 		saysMore := r.Mark.MarkIdentity == seen.MarkIdentity && r.Mark.HadDone

@@ -10,6 +10,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/polled"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -73,7 +74,7 @@ func (w *worker) getMapping(ctx context.Context, t *table) (mappingRecord, error
 // t.agreed to whether r has this worker's mapping. If another instance has written first, the error is publish.ErrChanged, and
 // t.agreed stays as it was.
 func (w *worker) putMapping(ctx context.Context, t *table, r *mappingRecord) (err error) {
-	r.Version, err = w.mappingKey(t).Write(ctx, w.res.Conn, *r, r.Version)
+	r.Version, err = w.mappingKey(t).Write(ctx, slotlock.None, w.res.Conn, *r, r.Version)
 	if errors.Is(err, publish.ErrChanged) {
 		return err
 	}
@@ -104,7 +105,7 @@ func (c *chores) checkMapping(ctx context.Context, t *table, ids idsReader) erro
 		if err := c.setPolling(ctx, false); err != nil {
 			return err
 		}
-		as, err := c.res.Records().RecordIDs(ctx, c.sql, all, t.Outbox, t.described)
+		as, err := c.res.Records().Under(slotlock.None).RecordIDs(ctx, c.sql, all, t.Outbox, t.described)
 		if err == nil {
 			c.amendOpening(t, func(o *opening) { o.as = as })
 		}

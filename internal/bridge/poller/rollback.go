@@ -14,6 +14,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
@@ -118,7 +119,7 @@ func (s *rollbackSearch) run(ctx context.Context, outboxes []*source.Outbox) err
 	if len(gap.Losses) == 0 {
 		return nil
 	}
-	if err := s.store.OpenGapOver(ctx, closed, gap); err != nil {
+	if err := s.store.Under(slotlock.None).OpenGapOver(ctx, closed, gap); err != nil {
 		return err
 	}
 	return s.res.ShowGap(ctx)

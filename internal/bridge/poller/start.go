@@ -12,6 +12,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/fitness"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/retry"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -160,7 +161,7 @@ func (s *Starter) checkPolling(ctx context.Context) (found survey, err error) {
 // checkOwner returns an error if the source is published from another PostgreSQL server, was published from a slot, or if another
 // source polls its rows. Otherwise it sets s.presence.
 func (s *Starter) checkOwner(ctx context.Context, sql *pgx.Conn) error {
-	if err := s.res.FindServer(ctx, sql); err != nil {
+	if err := s.res.FindServer(ctx, slotlock.None, sql); err != nil {
 		return err
 	}
 	if err := s.res.CheckServer(ctx, nil); err != nil {

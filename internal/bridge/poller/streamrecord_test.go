@@ -10,6 +10,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/liveness"
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -80,7 +81,7 @@ func TestACheckNoticesAPurgeDuringTheFirstBatchAndSavesItsRecord(t *testing.T) {
 	purged := store("purged")
 	stream.Acknowledged(purged, time.Now())
 	check(handle.Purge(ctx))
-	_, err = w.key.Write(ctx, conn, streamRecord{AcceptedAt: time.Now(), LostUpTo: purged.Seq}, w.version)
+	_, err = w.key.Write(ctx, slotlock.None, conn, streamRecord{AcceptedAt: time.Now(), LostUpTo: purged.Seq}, w.version)
 	check(err)
 	check(w.check(ctx, stream, true))
 	w.acknowledged(store("after the acceptance"))

@@ -9,6 +9,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -230,7 +231,7 @@ func (w *watchedStream) read(ctx context.Context) error {
 // written meanwhile, it reads that record, and decides again. While workers run, the caller holds w.mu.
 func (w *watchedStream) save(ctx context.Context) error {
 	for w.own.shouldReplace(&w.stored) {
-		version, err := w.key.Write(ctx, w.conn, w.own, w.version)
+		version, err := w.key.Write(ctx, slotlock.None, w.conn, w.own, w.version)
 		switch {
 		case err == nil:
 			w.stored, w.version = w.own, version

@@ -10,6 +10,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -130,7 +131,7 @@ func TestAFullCheckVerifiesTheRecordOfAnotherInstance(t *testing.T) {
 			c.store("a")
 			c.storeOwn("b")
 			c.store("c")
-			_, err := c.key.Write(t.Context(), conn, want.other, c.version)
+			_, err := c.key.Write(t.Context(), slotlock.None, conn, want.other, c.version)
 			c.must(err)
 
 			c.reopen(name)
@@ -173,7 +174,7 @@ func TestOnlyAUsedStreamThatIsGoneShowsAWipe(t *testing.T) {
 
 	// A bucket from before the acceptance must not bring the lost message back.
 	lost := streamRecord{Mark: publish.Mark{Seq: 5, MsgID: "lost"}}
-	_, err = w.key.Write(t.Context(), s.conn, lost, w.version)
+	_, err = w.key.Write(t.Context(), slotlock.None, s.conn, lost, w.version)
 	s.must(err)
 	cp, err := starter.streams.Load(t.Context(), r)
 	s.must(err)

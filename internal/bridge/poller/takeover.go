@@ -7,6 +7,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 )
@@ -37,7 +38,7 @@ func recordTakeovers(ctx context.Context, r *instance.Resources, outboxes []*sou
 // was polled, because this is then no first start.
 // If the source has polled before, and NATS has lost its records, it records a gap.
 func readFirstStart(ctx context.Context, r *instance.Resources) (*firstStart, error) {
-	store := r.Records()
+	store := r.Records().Under(slotlock.None)
 	if first, err := store.NeverPolled(ctx); err != nil || !first {
 		return nil, err
 	}
@@ -59,8 +60,8 @@ func readFirstStart(ctx context.Context, r *instance.Resources) (*firstStart, er
 // events of this source. One that is wrongly left out would make the other relay's rows look missing, and a repair would
 // publish them again.
 func recordTakeover(ctx context.Context, r *instance.Resources, o *source.Outbox, first *firstStart) error {
-	store := r.Records()
-	r.RenewTakeover(ctx, o)
+	store := r.Records().Under(slotlock.None)
+	r.RenewTakeover(ctx, slotlock.None, o)
 	was, err := store.PolledWith(ctx, o.Table.Name)
 	if kvrecord.StopsOneOutbox(err) {
 		return nil

@@ -8,6 +8,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -66,6 +67,6 @@ func AcceptWiped(ctx context.Context, src *source.Source, conn *publish.Conn, st
 	if err != nil {
 		return errorpolicy.FromNATS(err)
 	}
-	_, err = key.Write(ctx, conn, streamRecord{AcceptedAt: time.Now()}, version)
+	_, err = key.Write(ctx, slotlock.None, conn, streamRecord{AcceptedAt: time.Now()}, version)
 	return errorpolicy.FromNATS(err)
 }

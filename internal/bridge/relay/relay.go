@@ -96,7 +96,7 @@ func (r *Relay) RunOnce(ctx context.Context) error {
 }
 
 // Replay runs a relay with SetReplay, for the configuration of src, until the replay has ended. lock is the start lock if the caller holds
-// it, and otherwise nil. It ends with the first attempt.
+// it, and otherwise slotlock.None. It ends with the first attempt.
 func Replay(ctx context.Context, src *source.Source, o *oldrows.ReplayOptions, lock *slotlock.Lock) error {
 	r, err := New(src.Config, src.Log)
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 )
 
@@ -59,7 +60,7 @@ func (v *Verifier) OwesComparison(ctx context.Context) (bool, error) {
 	if err := v.dialNATS(ctx); err != nil {
 		return false, errorpolicy.ToExit(err)
 	}
-	gap, err := v.store().NarrowGap(ctx)
+	gap, err := v.store().Under(slotlock.None).NarrowGap(ctx)
 	return gap.OnlyOwesComparison(), errorpolicy.ToExit(err)
 }
 
@@ -97,7 +98,7 @@ func (v *Verifier) FinishReplay(ctx context.Context, o RepairOptions) (done *Fin
 	for i := range r.After.Tables {
 		done.Compared += r.After.Tables[i].Rows
 	}
-	return done, errorpolicy.ToExit(v.store().CloseGap(ctx, r.firstGap))
+	return done, errorpolicy.ToExit(v.store().Under(slotlock.None).CloseGap(ctx, r.firstGap))
 }
 
 // errClosed means that another process has made the comparison.

@@ -5,6 +5,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/accounting/unsent"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
@@ -36,7 +37,7 @@ func (v *Verifier) DismissLost(ctx context.Context, rows map[string]int) error {
 		return err
 	}
 	for table, n := range rows {
-		if err := v.store().DismissLost(ctx, table, n); err != nil {
+		if err := v.store().Under(slotlock.None).DismissLost(ctx, table, n); err != nil {
 			return err
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -178,7 +179,7 @@ func (v *Verifier) settle(ctx context.Context, r *Repaired, excused excused) err
 		s.Unsent = excused.unsent || left.Unsent == 0
 		s.Unproven = excused.unproven || left.Unproven == 0
 		s.Skipped = excused.unproven
-		if err := v.store().Settle(ctx, v.Source.Outbox(left.Table), s); err != nil {
+		if err := v.store().Under(slotlock.None).Settle(ctx, v.Source.Outbox(left.Table), s); err != nil {
 			return errors.Join(errorpolicy.ToExit(err), r.Close())
 		}
 	}
@@ -189,9 +190,9 @@ func (v *Verifier) settle(ctx context.Context, r *Repaired, excused excused) err
 // any more; the gap may then be nil. After an error, r is closed.
 func (v *Verifier) closeRepaired(ctx context.Context, r *Repaired, gap *records.OpenGap, dismiss bool) (_ *Repaired, err error) {
 	if dismiss {
-		err = v.store().RecordDismissal(ctx, r.Before.At, gap)
+		err = v.store().Under(slotlock.None).RecordDismissal(ctx, r.Before.At, gap)
 	} else {
-		err = v.store().CloseGap(ctx, gap)
+		err = v.store().Under(slotlock.None).CloseGap(ctx, gap)
 	}
 	if err != nil {
 		return nil, errors.Join(errorpolicy.ToExit(err), r.Close())

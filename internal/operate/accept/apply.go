@@ -30,22 +30,22 @@ func (a *Acceptance) Apply(ctx context.Context) error {
 	if err := a.recordTakeovers(ctx); err != nil {
 		return errorpolicy.ToExit(err)
 	}
-	return errorpolicy.ToExit(a.apply(lock.In(ctx), a.gap))
+	return errorpolicy.ToExit(a.apply(ctx, lock, a.gap))
 }
 
 // ApplyToRestore is Apply for a recovery. The gap also covers what the streams have lost. lock comes from Lock.
 func (a *Acceptance) ApplyToRestore(ctx context.Context, lock *slotlock.Lock) error {
-	return errorpolicy.ToExit(a.apply(lock.In(ctx), a.whole))
+	return errorpolicy.ToExit(a.apply(ctx, lock, a.whole))
 }
 
 // apply records a gap, which may be nil, and then writes what lets a bridge start. With a slot and no findings, it does neither.
 // If openUnchanged refuses, no record has changed.
-func (a *Acceptance) apply(ctx context.Context, gap *missing.Gap) error {
+func (a *Acceptance) apply(ctx context.Context, lock *slotlock.Lock, gap *missing.Gap) error {
 	if a.source.Polls() {
-		return a.applyPolled(ctx, gap)
+		return a.applyPolled(ctx, lock, gap)
 	}
 	if len(a.Findings) == 0 {
-		return a.forgetDismissal(ctx)
+		return a.forgetDismissal(ctx, lock)
 	}
 
 	checkpoints, err := a.openUnchanged(ctx)
@@ -54,16 +54,16 @@ func (a *Acceptance) apply(ctx context.Context, gap *missing.Gap) error {
 	}
 
 	// The checkpoint comes last. If the command ends before it, the next one finds the same incident.
-	if err := a.forgetDismissal(ctx); err != nil {
+	if err := a.forgetDismissal(ctx, lock); err != nil {
 		return err
 	}
-	if err := a.recordGap(ctx, gap); err != nil {
+	if err := a.recordGap(ctx, lock, gap); err != nil {
 		return err
 	}
-	if err := a.recordDoubts(ctx); err != nil {
+	if err := a.recordDoubts(ctx, lock); err != nil {
 		return err
 	}
-	if err := slotlock.Check(ctx); err != nil {
+	if err := lock.Check(ctx); err != nil {
 		return err
 	}
 	if _, err := parking.Ask(ctx, a.conn, a.sourceName(), parking.Discard, a.discard); err != nil {
@@ -74,12 +74,12 @@ func (a *Acceptance) apply(ctx context.Context, gap *missing.Gap) error {
 
 // applyPolled records the gap, and then removes the records of the loss, which keep a poller from starting. No lock keeps a poller
 // out, so a write can meet a conflict. The next command then finds the loss again, or its gap.
-func (a *Acceptance) applyPolled(ctx context.Context, gap *missing.Gap) (err error) {
+func (a *Acceptance) applyPolled(ctx context.Context, lock *slotlock.Lock, gap *missing.Gap) (err error) {
 	defer func() { err = explainConflict(err) }()
-	if err := a.forgetDismissal(ctx); err != nil {
+	if err := a.forgetDismissal(ctx, lock); err != nil {
 		return err
 	}
-	if err := a.recordGap(ctx, gap); err != nil {
+	if err := a.recordGap(ctx, lock, gap); err != nil {
 		return err
 	}
 	return errorpolicy.FromNATS(a.lostRecords.Remove(ctx, a.conn))
@@ -128,7 +128,7 @@ func IsOvertaken(err error) bool {
 const stopAll = "stop all instances of the bridge first"
 
 // recordGap ends a gap, which may be nil, at the present moment, and stores it for the next repair.
-func (a *Acceptance) recordGap(ctx context.Context, gap *missing.Gap) error {
+func (a *Acceptance) recordGap(ctx context.Context, lock *slotlock.Lock, gap *missing.Gap) error {
 	if gap == nil {
 		return nil
 	}
@@ -145,11 +145,11 @@ func (a *Acceptance) recordGap(ctx context.Context, gap *missing.Gap) error {
 	if _, err := a.conn.EnsureParkedBucket(ctx, a.source.Replicas(), false, parking.Prefixes(a.sourceName())...); err != nil {
 		return errorpolicy.FromNATS(err)
 	}
-	return a.store().RecordGap(ctx, gap)
+	return a.store().Under(lock).RecordGap(ctx, gap)
 }
 
 // recordDoubts keeps tidegate maintain from deleting the present rows of the doubted outboxes without further proof.
-func (a *Acceptance) recordDoubts(ctx context.Context) error {
+func (a *Acceptance) recordDoubts(ctx context.Context, lock *slotlock.Lock) error {
 	if len(a.doubted) == 0 {
 		return nil
 	}
@@ -160,16 +160,16 @@ func (a *Acceptance) recordDoubts(ctx context.Context) error {
 	defer source.CloseSQL(ctx, sql)
 
 	recorder := unsent.Recorder{Source: a.source, NATS: a.conn, SQL: sql, Replaced: a.replaced}
-	return recorder.Doubt(ctx, a.doubted)
+	return recorder.Doubt(ctx, lock, a.doubted)
 }
 
 // forgetDismissal lets verify expect every row again after a stream has lost messages. An earlier dismissal did not concern those.
-func (a *Acceptance) forgetDismissal(ctx context.Context) error {
+func (a *Acceptance) forgetDismissal(ctx context.Context, lock *slotlock.Lock) error {
 	if !slices.ContainsFunc(a.State.Divergences, func(i incident.Incident) bool { return i.Kind == incident.StreamLost }) {
 		return nil
 	}
 	if at, err := a.store().DismissedAt(ctx); err != nil || at.IsZero() {
 		return err
 	}
-	return a.store().RecordDismissal(ctx, time.Time{}, nil)
+	return a.store().Under(lock).RecordDismissal(ctx, time.Time{}, nil)
 }

@@ -11,10 +11,10 @@ import (
 )
 
 // Lock takes the start lock, and checks under it that slot and checkpoint are still as Read has found them. The caller releases it.
-// A polling source has no such lock, so the result is nil.
+// A polling source has no such lock, so the result is slotlock.None.
 func (a *Acceptance) Lock(ctx context.Context) (lock *slotlock.Lock, err error) {
 	if a.source.Polls() {
-		return nil, nil
+		return slotlock.None, nil
 	}
 	sql, err := a.source.ConnectSQL(ctx, "setup")
 	if err != nil {

@@ -17,6 +17,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
@@ -104,7 +105,7 @@ func TestAPolledLossConcernsRowsOfAnyAgeUnlessTheStreamIsTrimmed(t *testing.T) {
 	}
 	wantLosses("without records", map[string]missing.Loss{"ABSENT": {Whole: true}, "TRIMMED": {Since: last.At}})
 
-	if err := a.store().MarkPolled(t.Context()); err != nil {
+	if err := a.store().Under(slotlock.None).MarkPolled(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	wantLosses("with records that show no loss", nil)
@@ -132,7 +133,7 @@ func TestAPlanKnowsWhatEachStreamHasRemovedOrLost(t *testing.T) {
 	dated := missing.Loss{Since: time.Unix(20, 0)}
 	a.addLoss("ABSENT", dated)
 	a.addLoss("COMPLETE", missing.Loss{Whole: true})
-	err := a.store().RecordGap(t.Context(), &missing.Gap{Why: missing.NATSLost, Losses: map[string]missing.Loss{"TRIMMED": dated}})
+	err := a.store().Under(slotlock.None).RecordGap(t.Context(), &missing.Gap{Why: missing.NATSLost, Losses: map[string]missing.Loss{"TRIMMED": dated}})
 	if err == nil {
 		err = a.readStreams(t.Context())
 	}

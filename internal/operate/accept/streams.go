@@ -11,6 +11,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -143,8 +144,12 @@ func ignoreUncovered(err error) error {
 	return err
 }
 
-// CreateStreams creates the streams that are missing. The loss of their messages must be accepted first.
-func (a *Acceptance) CreateStreams(ctx context.Context) error {
+// CreateStreams creates the streams that are missing. The loss of their messages must be accepted first. lock comes from Lock,
+// or is slotlock.None if nothing was accepted.
+func (a *Acceptance) CreateStreams(ctx context.Context, lock *slotlock.Lock) error {
+	if err := lock.Check(ctx); err != nil {
+		return err
+	}
 	absent := a.Absent()
 	for _, sc := range a.source.Config.Streams {
 		if !slices.Contains(absent, sc.Name) {

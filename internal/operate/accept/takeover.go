@@ -8,6 +8,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 )
@@ -59,7 +60,7 @@ func (a *Acceptance) recordTakeovers(ctx context.Context) error {
 	}
 	neverPolled := func() (bool, error) { return a.store().NeverPolled(ctx) }
 	for _, o := range a.undecided {
-		if err := a.store().RecordTakeover(ctx, o, outboxsql.Beginning{}, neverPolled); err != nil {
+		if err := a.store().Under(slotlock.None).RecordTakeover(ctx, o, outboxsql.Beginning{}, neverPolled); err != nil {
 			return err
 		}
 	}

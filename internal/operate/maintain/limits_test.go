@@ -19,6 +19,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
@@ -212,7 +213,7 @@ func (p prover) testVerification(t *testing.T) {
 		g.Earlier, g.Last = records.Cut{Seq: 2, XID: 10, At: earlier}, records.Cut{Seq: 3, XID: 20, At: last}
 		c.change(&g)
 		p.Source.Config.Slot.VerifyInterval = g.interval
-		must(t, records.Of(p.Source, p.nats).RecordDismissal(t.Context(), g.dismissed, nil))
+		must(t, records.Of(p.Source, p.nats).Under(slotlock.None).RecordDismissal(t.Context(), g.dismissed, nil))
 
 		if got, err := p.provenFrom(t.Context(), p.nats, &g.Checkpoint, p.outbox, g.Verified); got != c.want || err != nil {
 			t.Errorf("%s: rows count as missing from transaction %d on, want %d: %v", c.name, got, c.want, err)

@@ -77,9 +77,7 @@ func (r *Recovery) carryOut(ctx context.Context, done *Result) (again bool, err 
 		case incident.Accept:
 			err = r.accepted.ApplyToRestore(ctx, r.lock)
 		case incident.CreateStream:
-			if err = slotlock.Check(r.lock.In(ctx)); err == nil {
-				err = r.accepted.CreateStreams(ctx)
-			}
+			err = r.accepted.CreateStreams(ctx, r.lock)
 		case incident.DropSlot:
 			err = r.accepted.DropSlot(ctx, r.lock)
 		case incident.Replay:
@@ -109,20 +107,24 @@ func (r *Recovery) carryOut(ctx context.Context, done *Result) (again bool, err 
 
 // lockFor takes the start lock before the first step that rewrites the checkpoint or replaces the slot. It keeps the lock between such
 // steps, and releases it before any step that needs a bridge.
-func (r *Recovery) lockFor(ctx context.Context, next incident.Action) (err error) {
+func (r *Recovery) lockFor(ctx context.Context, next incident.Action) error {
 	needsLock := next == incident.Accept || next == incident.DropSlot || next == incident.Replay
 	switch {
-	case needsLock && r.lock == nil:
-		r.lock, err = r.accepted.Lock(ctx)
+	case needsLock && r.lock == slotlock.None:
+		lock, err := r.accepted.Lock(ctx)
+		if err != nil {
+			return err
+		}
+		r.lock = lock
 	case !needsLock && next != incident.CreateStream:
 		r.unlock()
 	}
-	return err
+	return nil
 }
 
 func (r *Recovery) unlock() {
 	r.lock.Release()
-	r.lock = nil
+	r.lock = slotlock.None
 }
 
 // dismissDeleted ends the report of the deleted rows that the plan has shown.

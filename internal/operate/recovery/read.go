@@ -60,7 +60,7 @@ type Recovery struct {
 	o          Options
 	verifier   *verify.Verifier
 	accepted   *accept.Acceptance
-	lock       *slotlock.Lock        // the start lock while a step needs it, and otherwise nil
+	lock       *slotlock.Lock        // the start lock while a step needs it, and otherwise slotlock.None
 	memory     missing.Memory        // so that each stream is read once
 	overtaken  int                   // see isOvertaken
 	lastReplay *oldrows.ReplayResult // nil before the first
@@ -73,7 +73,7 @@ func Read(ctx context.Context, cfg *config.Config, log *slog.Logger, o Options) 
 	if err != nil {
 		return nil, err
 	}
-	r := &Recovery{o: o, verifier: v}
+	r := &Recovery{o: o, verifier: v, lock: slotlock.None}
 	if err := r.read(ctx, false); err != nil {
 		r.Close()
 		return nil, errorpolicy.ToExit(err)

@@ -103,8 +103,8 @@ func TestTheStartLockIsKeptUntilAStepNeedsABridge(t *testing.T) {
 		incident.Start: false, incident.Repair: false, incident.Verify: false,
 	} {
 		r := &Recovery{lock: slotlock.New("s")}
-		if err := r.lockFor(t.Context(), next); err != nil || (r.lock != nil) != want {
-			t.Errorf("before %s, the lock is kept: %t; error %v", next, r.lock != nil, err)
+		if err := r.lockFor(t.Context(), next); err != nil || (r.lock != slotlock.None) != want {
+			t.Errorf("before %s, the lock is kept: %t; error %v", next, r.lock != slotlock.None, err)
 		}
 		r.unlock()
 	}

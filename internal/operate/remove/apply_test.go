@@ -79,7 +79,7 @@ func TestARemovalStopsIfAnotherProcessHasOvertakenIt(t *testing.T) {
 
 	r = s.read()
 	r.server.Slot.Confirmed--
-	wantLeft("the slot has moved, and no lock is held", r.dropPlannedSlot(t.Context(), s.admin), "publication slot")
+	wantLeft("the slot has moved, and no lock is held", r.dropPlannedSlot(t.Context(), slotlock.None, s.admin), "publication slot")
 	wantLeft("the slot has moved", r.Apply(t.Context(), ignoreStep), "publication slot")
 	r.server.Slot.Confirmed++
 	awaitUnlocked()
@@ -91,9 +91,12 @@ func TestARemovalStopsIfAnotherProcessHasOvertakenIt(t *testing.T) {
 	rival.Release()
 	awaitUnlocked()
 
-	wantLeft("the lock is lost after the first step", r.Apply(t.Context(), func(*Step) { r.lock.Release() }), "publication")
+	lock, err := r.takeLock(t.Context())
+	s.must(err)
+	defer lock.Release()
+	wantLeft("the lock is lost after the first step", r.apply(t.Context(), lock, func(*Step) { lock.Release() }), "publication")
 	for _, step := range r.Steps[2:] { // those in NATS look again, after their reads
-		err := step.run(r.lock.In(t.Context()))
+		err := step.run(t.Context(), lock)
 		wantLeft("the lock is lost within the removal of "+step.What, err, "publication")
 		if !errors.Is(err, slotlock.ErrLost) {
 			t.Errorf("%s: %v", step.What, err)
@@ -107,8 +110,9 @@ func TestADelayedDeletionSparesWhatWasWrittenMeanwhile(t *testing.T) {
 	s.saveCheckpoint("app", nil)
 	s.put("answer.app.earlier", "{}")
 	r := s.blank()
-	s.must(r.takeLock(t.Context()))
-	defer r.lock.Release()
+	lock, err := r.takeLock(t.Context())
+	s.must(err)
+	defer lock.Release()
 	overtake := func(request, subject string) {
 		write := sync.OnceFunc(func() {
 			if _, err := s.js.Publish(t.Context(), subject, []byte("later")); err != nil {
@@ -123,13 +127,13 @@ func TestADelayedDeletionSparesWhatWasWrittenMeanwhile(t *testing.T) {
 	}
 
 	overtake("STREAM.PURGE", "$KV."+publish.ParkedBucket+".answer.app.later")
-	s.must(r.purge("", publish.ParkedBucket, "answer.app.>").run(r.lock.In(t.Context())))
+	s.must(r.purge("", publish.ParkedBucket, "answer.app.>").run(t.Context(), lock))
 	if left := s.keys(); !slices.Equal(left, []string{"answer.app.later"}) {
 		t.Errorf("the purge has left %q", left)
 	}
 
 	overtake("KV-Operation: DEL", "$KV."+publish.Bucket+".app")
-	if err := r.deleteCheckpoint().run(r.lock.In(t.Context())); err == nil {
+	if err := r.deleteCheckpoint().run(t.Context(), lock); err == nil {
 		t.Error("the deletion of a checkpoint that was written again succeeds")
 	}
 	kv, err := s.js.KeyValue(t.Context(), publish.Bucket)

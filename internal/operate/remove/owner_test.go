@@ -13,6 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -147,6 +148,6 @@ func TestRecordsOfUnpublishedRowsAreARisk(t *testing.T) {
 
 	s.putRow(parking.Released)
 	r := s.blank()
-	s.must(records.Of(r.source, r.conn).RecordGap(t.Context(), &missing.Gap{Why: missing.SlotLost, Since: time.Now()}))
+	s.must(records.Of(r.source, r.conn).Under(slotlock.None).RecordGap(t.Context(), &missing.Gap{Why: missing.SlotLost, Since: time.Now()}))
 	s.want("an open gap", "nothing; risks: 1", r, r.addRecordRisks)
 }

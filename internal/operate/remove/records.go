@@ -63,16 +63,16 @@ func (r *Removal) purge(what, bucket, keys string) Step {
 	subject, call := "$KV."+bucket+"."+keys, "STREAM.PURGE.KV_"+bucket
 	return Step{
 		What: what, ByHand: !r.may(r.api() + call), Command: r.command("stream", "purge", "KV_"+bucket, "--subject", subject),
-		run: func(ctx context.Context) error {
+		run: func(ctx context.Context, lock *slotlock.Lock) error {
 			request := jetstream.StreamPurgeRequest{Subject: subject}
-			if r.lock != nil { // if this request is delayed until the lock is lost, it must spare what the next holder has written
+			if lock != slotlock.None { // if this request is delayed until the lock is lost, it must spare what the next holder has written
 				stream, err := r.conn.JetStream().Stream(ctx, "KV_"+bucket)
 				if err != nil {
 					return errorpolicy.FromNATS(err)
 				}
 				request.Sequence = stream.CachedInfo().State.LastSeq + 1
 			}
-			if err := slotlock.Check(ctx); err != nil {
+			if err := lock.Check(ctx); err != nil {
 				return err
 			}
 			return r.requestPurge(ctx, call, request)
@@ -87,12 +87,12 @@ func (r *Removal) deleteCheckpoint() Step {
 	purge := r.purge("", publish.Bucket, r.Source)
 	return Step{
 		What: "the source's checkpoint in NATS", ByHand: !r.may(marker.Subject), Command: r.command("kv", "del", publish.Bucket, r.Source),
-		run: func(ctx context.Context) error {
+		run: func(ctx context.Context, lock *slotlock.Lock) error {
 			revision, err := owner.CheckpointRevision(ctx, r.conn, r.Source)
 			if err != nil {
 				return errorpolicy.FromNATS(err)
 			}
-			if err := slotlock.Check(ctx); err != nil {
+			if err := lock.Check(ctx); err != nil {
 				return err
 			}
 
@@ -100,7 +100,7 @@ func (r *Removal) deleteCheckpoint() Step {
 			if err != nil || purge.ByHand || r.grants == nil {
 				return errorpolicy.FromNATS(err)
 			}
-			return purge.run(ctx)
+			return purge.run(ctx, lock)
 		},
 	}
 }

@@ -99,7 +99,7 @@ type Step struct {
 	Done    bool   `json:"done"`
 	Owner   string `json:"-"` // the role that may run SQL, if only one may
 
-	run              func(context.Context) error
+	run              func(context.Context, *slotlock.Lock) error
 	dropsPublication bool
 }
 
@@ -111,7 +111,6 @@ type Removal struct {
 	sql    *pgx.Conn
 	conn   *publish.Conn
 	grants *publish.Grants // nil if the server does not tell
-	lock   *slotlock.Lock  // the start lock during Apply; nil if the source has no slot, or the role cannot take it
 
 	server     *slot.Server
 	here       owner.Server
@@ -218,10 +217,15 @@ func explainLogin(err error) error {
 // Apply carries out the steps that are not ByHand, and calls done after each. If it is interrupted, a new plan has the remaining ones.
 // It does not look at Risks: the caller must have had them accepted. A reset ends with the grants, even if steps are left to the user.
 func (r *Removal) Apply(ctx context.Context, done func(*Step)) error {
-	if err := r.takeLock(ctx); err != nil {
+	lock, err := r.takeLock(ctx)
+	if err != nil {
 		return err
 	}
-	defer r.lock.Release()
+	defer lock.Release()
+	return r.apply(ctx, lock, done)
+}
+
+func (r *Removal) apply(ctx context.Context, lock *slotlock.Lock, done func(*Step)) error {
 	if err := r.refuseRenewed(ctx); err != nil { // reading a stream can take long
 		return errorpolicy.ToExit(err)
 	}
@@ -229,15 +233,14 @@ func (r *Removal) Apply(ctx context.Context, done func(*Step)) error {
 		return errorpolicy.ToExit(err)
 	}
 
-	locked := r.lock.In(ctx)
 	for i := range r.Steps {
 		step := &r.Steps[i]
 		if step.ByHand {
 			continue
 		}
-		err := slotlock.Check(locked)
+		err := lock.Check(ctx)
 		if err == nil {
-			err = step.run(locked)
+			err = step.run(ctx, lock)
 		}
 		if err != nil {
 			err = errorpolicy.ToExit(fmt.Errorf("remove %s: %w", step.What, err))

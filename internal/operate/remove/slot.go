@@ -130,11 +130,11 @@ func (r *Removal) planDrop(ctx context.Context) error {
 		return fmt.Errorf("read the rights of the role: %w", err)
 	}
 
-	drop := func(ctx context.Context) error {
+	drop := func(ctx context.Context, lock *slotlock.Lock) error {
 		if bridgeMay {
-			return r.dropPlannedSlot(ctx, r.sql) // admitBridge may have replaced r.sql since the plan
+			return r.dropPlannedSlot(ctx, lock, r.sql) // admitBridge may have replaced r.sql since the plan
 		}
-		return r.dropPlannedSlot(ctx, r.admin)
+		return r.dropPlannedSlot(ctx, lock, r.admin)
 	}
 	r.Steps = append(r.Steps, Step{What: "slot " + r.source.Slot.Slot, SQL: r.dropSlot(), ByHand: !bridgeMay && !adminMay, run: drop})
 	if r.patroni {
@@ -145,28 +145,30 @@ func (r *Removal) planDrop(ctx context.Context) error {
 }
 
 // takeLock keeps every other process from starting or recovering the source until the removal has ended. Without a replication connection,
-// as when the role has lost that right, the removal goes on without the lock.
-func (r *Removal) takeLock(ctx context.Context) error {
+// as when the role has lost that right, the removal goes on with slotlock.None. So does that of a source without a slot of its own.
+func (r *Removal) takeLock(ctx context.Context) (*slotlock.Lock, error) {
 	if !r.usesSlot() || r.slotsSource() != "" {
-		return nil
+		return slotlock.None, nil
 	}
 	lock, err := r.source.Lock(ctx, r.sql)
-	if _, isHeld := errors.AsType[*slotlock.HeldError](err); isHeld {
-		return err
+	if err == nil {
+		return lock, nil
 	}
-	if _, isRefused := errors.AsType[*slot.RefusedError](err); err != nil && !isRefused {
+	if _, isHeld := errors.AsType[*slotlock.HeldError](err); isHeld {
+		return nil, err
+	}
+	if _, isRefused := errors.AsType[*slot.RefusedError](err); !isRefused {
 		r.source.Log.Warn("cannot take the start lock; continuing without it", "slot", r.source.Slot.Slot, "reason", err.Error())
 	}
-	r.lock = lock
-	return nil
+	return slotlock.None, nil
 }
 
 // dropPlannedSlot drops the slot that the plan has found, and no other of that name. It uses conn if the start lock is not held.
-func (r *Removal) dropPlannedSlot(ctx context.Context, conn *pgx.Conn) (err error) {
+func (r *Removal) dropPlannedSlot(ctx context.Context, lock *slotlock.Lock, conn *pgx.Conn) (err error) {
 	confirmed := r.server.Slot.Confirmed
 	dropped := false
-	if r.lock != nil {
-		dropped, err = r.lock.DropSlot(ctx, confirmed)
+	if lock != slotlock.None {
+		dropped, err = lock.DropSlot(ctx, confirmed)
 	} else {
 		err = conn.QueryRow(ctx, "SELECT ("+slotlock.DropSQL(r.source.Slot.Slot, confirmed)+") > 0").Scan(&dropped)
 	}
@@ -211,7 +213,7 @@ func (r *Removal) adviseWithoutNATS(err error) error {
 }
 
 func (r *Removal) addSQL(conn *pgx.Conn, what, sql string, may bool) {
-	r.Steps = append(r.Steps, Step{What: what, SQL: sql, ByHand: !may, run: func(ctx context.Context) error {
+	r.Steps = append(r.Steps, Step{What: what, SQL: sql, ByHand: !may, run: func(ctx context.Context, _ *slotlock.Lock) error {
 		return execute(ctx, conn, sql)
 	}})
 }

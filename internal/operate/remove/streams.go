@@ -15,6 +15,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
@@ -96,7 +97,7 @@ func (r *Removal) deleteStream(info *jetstream.StreamInfo) {
 	}
 	r.Steps = append(r.Steps, Step{
 		What: "stream " + name + ", with its messages and consumers", Command: r.command("stream", "rm", name), ByHand: !r.mayDelete(name),
-		run: func(ctx context.Context) error {
+		run: func(ctx context.Context, _ *slotlock.Lock) error {
 			return errorpolicy.FromNATS(r.conn.JetStream().DeleteStream(ctx, name))
 		},
 	})

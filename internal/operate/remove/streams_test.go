@@ -9,6 +9,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/inbox"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -127,7 +128,7 @@ func TestAResetEmptiesOnlyTheInboxesOfItsStream(t *testing.T) {
 		t.Errorf("%d inboxes are emptied, with the risks %q", len(r.Steps), r.Risks)
 	}
 	for _, step := range r.Steps {
-		s.must(step.run(t.Context()))
+		s.must(step.run(t.Context(), slotlock.None))
 	}
 	for _, table := range []string{"reader", "processed", "active", "sharing", "version", "parked"} {
 		if got, want := s.list("SELECT consumer FROM "+table), "earlier_mixed longer shorter with_at"; got != want {

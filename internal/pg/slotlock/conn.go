@@ -10,7 +10,8 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-var errHandedOver = errors.New("a stream has taken the connection of the start lock")
+// errNoConn is the error of a statement for None, or for a lock whose connection a stream has taken.
+var errNoConn = errors.New("the start lock has no connection of its own")
 
 // beginTurn waits until no other goroutine uses the connection.
 func (l *Lock) beginTurn(ctx context.Context) error {
@@ -26,12 +27,15 @@ func (l *Lock) endTurn() { <-l.turn }
 
 // query returns the only row of a statement on the locked connection. If that connection has ended, the error is ErrLost.
 func (l *Lock) query(ctx context.Context, timeout time.Duration, statement string) ([][]byte, error) {
+	if l == None {
+		return nil, errNoConn
+	}
 	if err := l.beginTurn(ctx); err != nil {
 		return nil, err
 	}
 	defer l.endTurn()
 	if l.handedOver {
-		return nil, errHandedOver
+		return nil, errNoConn
 	}
 	if l.pg == nil {
 		return nil, ErrLost
@@ -60,19 +64,18 @@ type Loan struct {
 	ended sync.Once
 }
 
-// Borrow returns the connection of the lock in ctx. It calls dial for a lock that has none yet. It also calls dial without a lock, and after
+// Borrow returns the connection of the lock. It calls dial for a lock that has none yet. It also calls dial for None, and after
 // a stream has taken the lock's connection; the new one is then the caller's own.
-func Borrow(ctx context.Context, dial func() (*pgconn.PgConn, error)) (*Loan, error) {
-	l, _ := ctx.Value(key{}).(*Lock)
-	if l == nil {
-		return Own(dial())
+func (l *Lock) Borrow(ctx context.Context, dial func() (*pgconn.PgConn, error)) (*Loan, error) {
+	if l == None {
+		return own(dial())
 	}
 	if err := l.beginTurn(ctx); err != nil {
 		return nil, err
 	}
 	if l.handedOver {
 		l.endTurn()
-		return Own(dial())
+		return own(dial())
 	}
 
 	var err error
@@ -88,8 +91,8 @@ func Borrow(ctx context.Context, dial func() (*pgconn.PgConn, error)) (*Loan, er
 	return &Loan{Conn: l.pg, lock: l}, nil
 }
 
-// Own returns the loan of a connection that no lock has, or err.
-func Own(pg *pgconn.PgConn, err error) (*Loan, error) {
+// own returns the loan of a connection that no lock has, or err.
+func own(pg *pgconn.PgConn, err error) (*Loan, error) {
 	if err != nil {
 		return nil, err
 	}

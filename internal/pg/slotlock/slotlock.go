@@ -3,7 +3,7 @@
 // PostgreSQL releases a new slot until replication starts, so the slot cannot protect its own start. The start lock is a session advisory
 // lock on the replication connection that will stream, and ends with that connection.
 //
-// A Lock travels in the context, so that package slot can use its connection without adding to its public API.
+// A function that the lock protects takes it as an argument. A caller that goes on without the lock passes None.
 package slotlock
 
 import (
@@ -45,7 +45,11 @@ const BackendStart = `coalesce((extract(epoch FROM a.backend_start) * 1000000)::
 // ErrLost means that the locked connection has ended, so another process may have the lock.
 var ErrLost = errors.New("the connection that holds the start lock was lost")
 
-// Lock is one attempt to take the start lock, and the connection for it. The caller calls Release.
+// None stands for the lock where a process has none: it holds the slot, it polls, or its write does not need the lock. Check then
+// succeeds without a round trip, and Borrow opens a new connection.
+var None = new(Lock)
+
+// Lock is one attempt to take the start lock, and the connection for it. The caller calls Release. A nil Lock is invalid: see None.
 type Lock struct {
 	slot string
 	// stopPings ends keepAlive.
@@ -63,22 +67,12 @@ type Lock struct {
 	handedOver bool
 }
 
-// New returns a lock that has no connection yet. It keeps the first one that is opened in its context.
+// New returns a lock that has no connection yet. It keeps the first one that Borrow opens.
 func New(slot string) *Lock {
 	pinging, stop := context.WithCancel(context.Background())
 	l := &Lock{slot: slot, stopPings: stop, turn: make(chan struct{}, 1)}
 	go l.keepAlive(pinging)
 	return l
-}
-
-type key struct{}
-
-// In returns a context in which package slot uses the lock's connection, and in which Check pings it. If l is nil, it returns ctx.
-func (l *Lock) In(ctx context.Context) context.Context {
-	if l == nil {
-		return ctx
-	}
-	return context.WithValue(ctx, key{}, l)
 }
 
 // Try takes the lock if it is free. The lock must have its connection. Even after a refusal, that connection stays usable.
@@ -105,19 +99,13 @@ func (l *Lock) keepAlive(ctx context.Context) {
 	}
 }
 
-// Check returns ErrLost if ctx has a lock whose session has ended. Call it before each write that the lock protects. It returns nil without
-// a lock, and after a stream has taken the connection: from then on, the slot protects the writes.
-func Check(ctx context.Context) error {
-	l, _ := ctx.Value(key{}).(*Lock)
-	if l == nil {
-		return nil
-	}
-	return l.ping(ctx, answerTimeout)
-}
+// Check returns ErrLost if the lock's session has ended. Call it before each write that the lock protects. It returns nil for None, and
+// after a stream has taken the connection: from then on, the slot protects the writes.
+func (l *Lock) Check(ctx context.Context) error { return l.ping(ctx, answerTimeout) }
 
 func (l *Lock) ping(ctx context.Context, timeout time.Duration) error {
 	_, err := l.query(ctx, timeout, "SELECT 1")
-	if errors.Is(err, errHandedOver) {
+	if errors.Is(err, errNoConn) {
 		return nil
 	}
 	return err
@@ -140,9 +128,9 @@ func DropSQL(slot string, confirmed decoder.LSN) string {
 	return fmt.Sprintf(drop, pgquote.Literal(slot), confirmed)
 }
 
-// Release closes the connection, unless a stream has taken it. It may be called more than once, and l may be nil.
+// Release closes the connection, unless a stream has taken it. It may be called more than once, and does nothing for None.
 func (l *Lock) Release() {
-	if l == nil {
+	if l == None {
 		return
 	}
 	l.stopPings()

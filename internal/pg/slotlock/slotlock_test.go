@@ -94,7 +94,6 @@ func TestOneConnectionLocksCreatesAndStreams(t *testing.T) {
 	s := newScene(t, testkit.Postgres(t, testkit.Conf("max_wal_senders", "1")))
 	lock := s.take()
 	pid, _ := lock.Walsender()
-	locked := lock.In(t.Context())
 	wantHeld := func(when string, holdsSlot bool) {
 		t.Helper()
 		_, err := s.try()
@@ -104,15 +103,15 @@ func TestOneConnectionLocksCreatesAndStreams(t *testing.T) {
 	}
 	wantHeld("at first", false)
 
-	_, err := slot.CreateSlot(locked, s.source.Slot, false)
+	_, err := slot.CreateSlot(t.Context(), lock, s.source.Slot, false)
 	s.must(err)
 	wantHeld("after the creation", false)
 
-	stream, err := slot.Connect(locked, s.source.Slot)
+	stream, err := slot.ConnectOn(t.Context(), lock, s.source.Slot)
 	s.must(err)
-	_, err = stream.Start(locked)
+	_, err = stream.Start(t.Context())
 	s.must(err)
-	s.must(slotlock.Check(locked))
+	s.must(lock.Check(t.Context()))
 	lock.Release()
 	wantHeld("while it streams", true)
 
@@ -142,7 +141,7 @@ func TestALockThatCannotBeUsedStopsNoStart(t *testing.T) {
 			_, err := testkit.Connect(t, s.admin).Exec(t.Context(), strings.ReplaceAll(prevent, "SLOT", s.source.Slot.Slot))
 			s.must(err)
 
-			s.must(slotlock.Check(s.take().In(t.Context())))
+			s.must(s.take().Check(t.Context()))
 			if !strings.Contains(s.log.String(), "cannot take the start lock") {
 				t.Errorf("the log has no warning: %s", &s.log)
 			}
@@ -154,8 +153,7 @@ func TestAHolderThatHasLostItsConnectionWritesNothing(t *testing.T) {
 	t.Parallel()
 	s := newScene(t, testkit.SharedPostgres(t))
 	lock := s.take()
-	locked := lock.In(t.Context())
-	created, err := slot.CreateSlot(locked, s.source.Slot, false)
+	created, err := slot.CreateSlot(t.Context(), lock, s.source.Slot, false)
 	s.must(err)
 
 	pid, since := lock.Walsender()
@@ -165,11 +163,11 @@ func TestAHolderThatHasLostItsConnectionWritesNothing(t *testing.T) {
 	}
 	s.awaitFree(time.Minute)
 
-	_, recordErr := kvrecord.Record[int]{Key: "any"}.Write(locked, nil, 1, kvrecord.Version{})
-	phaseErr := pipeline.SavePhase(locked, nil, &publish.Checkpoint{}, pipeline.ModeCopy, nil)
+	_, recordErr := kvrecord.Record[int]{Key: "any"}.Write(t.Context(), lock, nil, 1, kvrecord.Version{})
+	phaseErr := pipeline.SavePhase(t.Context(), lock, nil, &publish.Checkpoint{}, pipeline.ModeCopy, nil)
 	_, dropErr := lock.DropSlot(t.Context(), created.ConsistentPoint)
-	_, createErr := slot.CreateSlot(locked, s.source.Slot, true)
-	_, connectErr := slot.Connect(locked, s.source.Slot)
+	_, createErr := slot.CreateSlot(t.Context(), lock, s.source.Slot, true)
+	_, connectErr := slot.ConnectOn(t.Context(), lock, s.source.Slot)
 	for write, err := range map[string]error{"record": recordErr, "phase": phaseErr, "drop": dropErr, "create": createErr, "connect": connectErr} {
 		if !errors.Is(err, slotlock.ErrLost) || errorpolicy.Fatal(err) != nil {
 			t.Errorf("%s: got %v", write, err)
@@ -191,7 +189,7 @@ func TestAHolderThatHasLostItsConnectionWritesNothing(t *testing.T) {
 func TestTheServerLimitsTheSilenceOfAHolder(t *testing.T) {
 	t.Parallel()
 	s := newScene(t, testkit.SharedPostgres(t))
-	loan, err := slotlock.Borrow(s.take().In(t.Context()), nil)
+	loan, err := s.take().Borrow(t.Context(), nil)
 	s.must(err)
 	defer loan.Return()
 
@@ -212,14 +210,14 @@ func TestOnlyASilentHolderLosesTheLock(t *testing.T) {
 	if testkit.Value[int](t, silent.admin, "SELECT current_setting('server_version_num')::int") < 140000 {
 		return // 13 notices only a peer that answers no keepalive, and a proxy answers them
 	}
-	scans := scanning.take().In(t.Context())
+	scans := scanning.take()
 
-	streams := streaming.take().In(t.Context())
+	streams := streaming.take()
 	testkit.Exec(t, streaming.admin, testkit.CreateSlotSQL(streaming.source.Slot.Slot))
-	stream, err := slot.Connect(streams, streaming.source.Slot)
+	stream, err := slot.ConnectOn(t.Context(), streams, streaming.source.Slot)
 	streaming.must(err)
 	defer stream.Close()
-	_, err = stream.Start(streams)
+	_, err = stream.Start(t.Context())
 	streaming.must(err)
 
 	proxy, through := testkit.ProxyURL(t, silent.source.Slot.URL)
@@ -228,7 +226,7 @@ func TestOnlyASilentHolderLosesTheLock(t *testing.T) {
 	proxy.Swallow()
 	silent.awaitFree(time.Minute)
 
-	if scanning.holder() == nil || streaming.holder() == nil || slotlock.Check(scans) != nil {
+	if scanning.holder() == nil || streaming.holder() == nil || scans.Check(t.Context()) != nil {
 		t.Errorf("the holders are %v and %v", scanning.holder(), streaming.holder())
 	}
 }

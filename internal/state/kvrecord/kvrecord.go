@@ -123,8 +123,8 @@ func hasOnlyFieldsOf[T any](data []byte) bool {
 }
 
 // Write stores a value, with the unknown fields of the entry that it replaces. The error is publish.ErrChanged if the key has another revision.
-// written is the Version for the next write. A process that has lost the start lock in ctx writes nothing.
-func (r Record[T]) Write(ctx context.Context, conn *publish.Conn, value T, over Version) (written Version, err error) {
+// written is the Version for the next write. A process that has lost the start lock writes nothing.
+func (r Record[T]) Write(ctx context.Context, lock *slotlock.Lock, conn *publish.Conn, value T, over Version) (written Version, err error) {
 	known, err := exactjson.Marshal(value)
 	if err != nil {
 		return written, err
@@ -139,7 +139,7 @@ func (r Record[T]) Write(ctx context.Context, conn *publish.Conn, value T, over 
 		data = nil
 	}
 
-	if err := slotlock.Check(ctx); err != nil {
+	if err := lock.Check(ctx); err != nil {
 		return Version{}, err
 	}
 	if written.Revision, err = conn.Put(ctx, r.Key, data, over.Revision); err != nil {
@@ -166,7 +166,7 @@ func (r Record[T]) withUnknown(data []byte, over Version) ([]byte, error) {
 
 // Change stores what change makes of the value, unless that is the same. It begins again if another process has written the key. It leaves
 // a damaged value as it is, and returns its error. change may be called several times. It gets the zero value if the key is absent.
-func (r Record[T]) Change(ctx context.Context, conn *publish.Conn, change func(T) T) error {
+func (r Record[T]) Change(ctx context.Context, lock *slotlock.Lock, conn *publish.Conn, change func(T) T) error {
 	for {
 		was, version, err := r.Read(ctx, conn)
 		if err != nil {
@@ -181,7 +181,7 @@ func (r Record[T]) Change(ctx context.Context, conn *publish.Conn, change func(T
 		if err != nil || bytes.Equal(after, before) {
 			return err
 		}
-		if _, err = r.Write(ctx, conn, next, version); !errors.Is(err, publish.ErrChanged) {
+		if _, err = r.Write(ctx, lock, conn, next, version); !errors.Is(err, publish.ErrChanged) {
 			return err
 		}
 	}

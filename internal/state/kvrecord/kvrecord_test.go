@@ -9,6 +9,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
@@ -95,11 +96,11 @@ func TestDamagedValueIsAnErrorAndStays(t *testing.T) {
 				t.Errorf("the error does not name %s: %v", name, err)
 			}
 		}
-		err = record.Change(t.Context(), b.conn, func(value) value { return value{Name: "new"} })
+		err = record.Change(t.Context(), slotlock.None, b.conn, func(value) value { return value{Name: "new"} })
 		if kvrecord.Damage(err) == nil || b.stored() != data {
 			t.Errorf("a change has turned %q into %q: %v", data, b.stored(), err)
 		}
-		_, err = record.Write(t.Context(), b.conn, value{Name: "new"}, version)
+		_, err = record.Write(t.Context(), slotlock.None, b.conn, value{Name: "new"}, version)
 		if b.stored() != `{"name":"new"}` {
 			t.Errorf("a write has turned %q into %q: %v", data, b.stored(), err)
 		}
@@ -120,7 +121,7 @@ func TestDeletedRecordIsAbsentAndCanBeWritten(t *testing.T) {
 	} {
 		b.put(`{"name":"old","newer":1}`)
 		must(t, remove())
-		must(t, record.Change(t.Context(), b.conn, func(v value) value { return value{Name: v.Name + "new"} }))
+		must(t, record.Change(t.Context(), slotlock.None, b.conn, func(v value) value { return value{Name: v.Name + "new"} }))
 		if b.stored() != `{"name":"new"}` {
 			t.Errorf("%s: stored %s", name, b.stored())
 		}
@@ -147,7 +148,7 @@ func TestZeroValuesThatReleasesWriteAreNotDamaged(t *testing.T) {
 		}
 	}
 	b.put(`{"name":"a"}`)
-	must(t, empty.Change(t.Context(), b.conn, func(value) value { return value{} }))
+	must(t, empty.Change(t.Context(), slotlock.None, b.conn, func(value) value { return value{} }))
 	if b.stored() != "" {
 		t.Errorf("the zero value is stored as %s", b.stored())
 	}
@@ -185,7 +186,7 @@ func TestWriteKeepsUnknownFields(t *testing.T) {
 		_, version, err := record.Read(t.Context(), b.conn)
 		must(t, err)
 		for range 2 { // a poller writes again without a read
-			version, err = record.Write(t.Context(), b.conn, c.next, version)
+			version, err = record.Write(t.Context(), slotlock.None, b.conn, c.next, version)
 			if err != nil || b.stored() != c.want {
 				t.Errorf("%s: stored %s (%v), want %s", c.name, b.stored(), err, c.want)
 			}
@@ -200,7 +201,7 @@ func TestWriteOverAnOlderVersionIsRefused(t *testing.T) {
 	must(t, err)
 	b.put(`{"name":"b"}`)
 	for _, version := range []kvrecord.Version{old, {}} {
-		if _, err := record.Write(t.Context(), b.conn, value{Name: "c"}, version); !errors.Is(err, publish.ErrChanged) || b.stored() != `{"name":"b"}` {
+		if _, err := record.Write(t.Context(), slotlock.None, b.conn, value{Name: "c"}, version); !errors.Is(err, publish.ErrChanged) || b.stored() != `{"name":"b"}` {
 			t.Errorf("over revision %d: stored %s: %v", version.Revision, b.stored(), err)
 		}
 	}
@@ -209,7 +210,7 @@ func TestWriteOverAnOlderVersionIsRefused(t *testing.T) {
 func TestChangeBeginsAgainAfterAnotherWrite(t *testing.T) {
 	b := newBucket(t)
 	b.put(`{"name":"a"}`)
-	must(t, record.Change(t.Context(), b.conn, func(v value) value {
+	must(t, record.Change(t.Context(), slotlock.None, b.conn, func(v value) value {
 		if v.Name == "a" {
 			b.put(`{"name":"b","newer":1}`)
 		}
@@ -224,7 +225,7 @@ func TestChangeBeginsAgainAfterAnotherWrite(t *testing.T) {
 func TestChangeToTheSameValueWritesNothing(t *testing.T) {
 	b := newBucket(t)
 	revision := b.put(`{"name":"a","newer":1}`)
-	must(t, record.Change(t.Context(), b.conn, func(v value) value { return v }))
+	must(t, record.Change(t.Context(), slotlock.None, b.conn, func(v value) value { return v }))
 	if _, version, err := record.Read(t.Context(), b.conn); version.Revision != revision {
 		t.Errorf("the revision is %d, want %d: %v", version.Revision, revision, err)
 	}

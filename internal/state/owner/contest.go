@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -34,7 +35,7 @@ func (g *Guard) Contest(ctx context.Context, conn *publish.Conn, e *RivalError) 
 	if kvrecord.UnlessDamaged(err) != nil {
 		return err
 	}
-	_, err = record.Write(ctx, conn, Contest{e.Owner, e.Here, time.Now()}, version)
+	_, err = record.Write(ctx, slotlock.None, conn, Contest{e.Owner, e.Here, time.Now()}, version)
 	return err
 }
 

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/retry"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -189,7 +190,7 @@ func (g *Guard) Renew(ctx context.Context, conn *publish.Conn, here *Server) (ow
 		if !g.mayReplace(&old) {
 			return false, nil
 		}
-		if _, err = record.Write(ctx, conn, claim{Server: *here, At: time.Now()}, version); !errors.Is(err, publish.ErrChanged) {
+		if _, err = record.Write(ctx, slotlock.None, conn, claim{Server: *here, At: time.Now()}, version); !errors.Is(err, publish.ErrChanged) {
 			return true, err
 		}
 	}
@@ -205,7 +206,7 @@ func (g *Guard) Release(ctx context.Context, conn *publish.Conn) error {
 		return err
 	}
 	last.Stopped = true
-	_, err = record.Write(ctx, conn, last, version)
+	_, err = record.Write(ctx, slotlock.None, conn, last, version)
 	return err
 }
 

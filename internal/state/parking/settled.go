@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -72,7 +73,7 @@ func (s *Settled) Advance(ctx context.Context, c *publish.Conn, source string, l
 	if coversLess || nothingWrittenSince {
 		return nil
 	}
-	if next.version, err = settledRecord(source).Write(ctx, c, next, s.version); err == nil {
+	if next.version, err = settledRecord(source).Write(ctx, slotlock.None, c, next, s.version); err == nil {
 		*s = next
 	}
 	return err

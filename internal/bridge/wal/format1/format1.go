@@ -14,6 +14,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
@@ -36,14 +37,14 @@ func (s *State) doneKey() string { return parking.Format1Key(s.Source.Config.Sou
 
 // Upgrade brings the state to the current format. The outboxes' streams and the bucket of parked rows must be open, and points
 // must have loaded the checkpoint. It may be interrupted at any point, and run by several instances at once.
-func (s *State) Upgrade(ctx context.Context, points *publish.Checkpoints, srv *slot.Server) error {
+func (s *State) Upgrade(ctx context.Context, lock *slotlock.Lock, points *publish.Checkpoints, srv *slot.Server) error {
 	rows, err := s.pending(ctx)
 	if err != nil {
 		return err
 	}
 
 	if _, old := s.Checkpoint.Format1(); old {
-		if err := s.checkHistory(ctx, srv); err != nil {
+		if err := s.checkHistory(ctx, lock, srv); err != nil {
 			return err
 		}
 		// A bridge of format 1 refuses the new checkpoint, so it cannot publish a row that was copied already.
@@ -133,10 +134,10 @@ func (s *State) Parked(ctx context.Context) (func(table, key string) bool, error
 
 // checkHistory returns an error if the server lacks commits that have parked or released rows. A checkpoint that names another slot or
 // database is an error too.
-func (s *State) checkHistory(ctx context.Context, srv *slot.Server) error {
+func (s *State) checkHistory(ctx context.Context, lock *slotlock.Lock, srv *slot.Server) error {
 	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 	defer cancel()
-	stream, err := slot.Connect(ctx, s.Source.Slot)
+	stream, err := slot.ConnectOn(ctx, lock, s.Source.Slot)
 	if err != nil {
 		return err
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/process/notice"
 	"github.com/tidegate-cdc/tidegate/internal/retry"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -155,7 +156,7 @@ func keepOpen(ctx context.Context, s *pipeline.Session, now *pgx.Conn, gap *miss
 	if err := gap.End(ctx, now); err != nil {
 		return err
 	}
-	if err := records.Of(s.Resources.Source, s.Resources.Conn).RecordGap(ctx, gap); err != nil {
+	if err := records.Of(s.Resources.Source, s.Resources.Conn).Under(slotlock.None).RecordGap(ctx, gap); err != nil {
 		return err
 	}
 	return s.Resources.ShowGap(ctx)

@@ -9,6 +9,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
@@ -67,9 +68,9 @@ func (s *Session) recordSkipped(ctx context.Context, since time.Time) error {
 	if err := gap.End(ctx, sql); err != nil {
 		return err
 	}
-	if err := records.Of(s.source(), s.nats()).RecordGap(ctx, gap); err != nil {
+	if err := records.Of(s.source(), s.nats()).Under(slotlock.None).RecordGap(ctx, gap); err != nil {
 		return err
 	}
 	rows := unsent.Recorder{Source: s.source(), NATS: s.nats(), SQL: sql}
-	return rows.Doubt(ctx, s.source().Kept())
+	return rows.Doubt(ctx, slotlock.None, s.source().Kept())
 }

@@ -85,7 +85,7 @@ func (s StartMode) Phase() string {
 // SavePhase saves the phase of a start before the slot is created, so that an interrupted start is resumed and not mistaken
 // for a dropped slot. cp is the checkpoint on which the start was decided, nil if there is none. It keeps the stream sequences at
 // which an interrupted copy began. If another instance has written the checkpoint since, SavePhase fails.
-func SavePhase(ctx context.Context, r *instance.Resources, cp *publish.Checkpoint, next StartMode, streams []*publish.Stream) error {
+func SavePhase(ctx context.Context, lock *slotlock.Lock, r *instance.Resources, cp *publish.Checkpoint, next StartMode, streams []*publish.Stream) error {
 	if cp == nil {
 		cp = &publish.Checkpoint{Source: r.Config.Source.Name, InitialFrom: map[string]publish.Mark{}, Streams: map[string]publish.Mark{}}
 		for _, st := range streams {
@@ -97,7 +97,7 @@ func SavePhase(ctx context.Context, r *instance.Resources, cp *publish.Checkpoin
 			cp.Streams[st.Name] = publish.Mark{Seq: info.Last}
 		}
 	}
-	if err := slotlock.Check(ctx); err != nil {
+	if err := lock.Check(ctx); err != nil {
 		return err
 	}
 	cp.Phase = next.Phase()

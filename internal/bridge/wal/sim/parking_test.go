@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 
@@ -294,7 +295,7 @@ func TestForgettingRowsRecordsTheTimeOfTheYoungest(t *testing.T) {
 	simulate(t, func(w *world) {
 		w.start(nil)
 		store := records.Of(w.bridge.resources.Source, w.operator)
-		w.must(store.ChangeVerified(w.t.Context(), "public.outbox", func(v records.Verified) records.Verified {
+		w.must(store.Under(slotlock.None).ChangeVerified(w.t.Context(), "public.outbox", func(v records.Verified) records.Verified {
 			v.Earlier.At = time.Now().Add(-time.Second)
 			return v
 		}))

@@ -61,11 +61,11 @@ func (s *Starter) checkNoEvents(ctx context.Context, at *slot.State) error {
 }
 
 // checkSourceName calls CheckName before the session connects. If the role cannot read the system identifier by SQL, it is read
-// from a replication connection.
+// from the replication connection of the start lock.
 func (s *Starter) checkSourceName(ctx context.Context, srv *slot.Server) error {
 	here := s.identity(srv)
 	if here.SystemID == "" {
-		stream, err := slot.Connect(ctx, s.source.Slot)
+		stream, err := slot.ConnectOn(ctx, s.Lock, s.source.Slot)
 		if err != nil {
 			return err
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/state/owner"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
@@ -209,7 +210,7 @@ func lostHistory(g *rig) {
 	g.must(err)
 	want := func(when string, o pipeline.Options, cp *publish.Checkpoint, want bool) {
 		g.t.Helper()
-		if got, err := g.recordLostHistory(ctx, g.sql, &o, cp); got != want || err != nil {
+		if got, err := g.recordLostHistory(ctx, slotlock.None, g.sql, &o, cp); got != want || err != nil {
 			g.t.Errorf("%s: got %t, error %v", when, got, err)
 		}
 	}
@@ -222,12 +223,12 @@ func lostHistory(g *rig) {
 
 	interrupted := g.intention(g.res.Server)
 	want("an interrupted first start", first, interrupted, false)
-	g.must(g.res.Records().RecordGap(ctx, &missing.Gap{Why: missing.Altered, Since: time.Now()}))
+	g.must(g.res.Records().Under(slotlock.None).RecordGap(ctx, &missing.Gap{Why: missing.Altered, Since: time.Now()}))
 	want("the same with another gap", first, interrupted, false)
 
 	g.name += "_lost"
 	g.configure("outboxes: [{table: public.NAME}]")
-	g.must(g.res.Records().RecordGap(ctx, &missing.Gap{Why: missing.HistoryLost, Since: time.Now()}))
+	g.must(g.res.Records().Under(slotlock.None).RecordGap(ctx, &missing.Gap{Why: missing.HistoryLost, Since: time.Now()}))
 	want("the same after it has found the history lost", first, interrupted, true)
 }
 

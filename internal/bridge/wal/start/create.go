@@ -19,14 +19,14 @@ import (
 // createSlot creates the publication and the slot. A slot that the start has found is dropped first. Either an initial copy or a replay
 // was interrupted, so nothing was ever confirmed on that slot and its snapshot is gone, or the slot is lost and a replay reuses its
 // name. A slot that another instance has created since is not dropped. It replaces found.sql.
-func (s *Starter) createSlot(ctx context.Context, next pipeline.StartMode, found *findings) (*slot.Created, error) {
+func (s *Starter) createSlot(ctx context.Context, lock *slotlock.Lock, next pipeline.StartMode, found *findings) (*slot.Created, error) {
 	sql, srv := found.sql, found.server
 	if next != pipeline.ModeCreate && srv.Slot != nil {
-		if err := s.dropInspectedSlot(ctx, srv.Slot); err != nil {
+		if err := s.dropInspectedSlot(ctx, lock, srv.Slot); err != nil {
 			return nil, err
 		}
 	}
-	if err := slotlock.Check(ctx); err != nil {
+	if err := lock.Check(ctx); err != nil {
 		return nil, err
 	}
 	if err := s.source.EnsurePublication(ctx, sql, s.source.Slot.Tables, s.config.Slot.Create); err != nil {
@@ -40,7 +40,7 @@ func (s *Starter) createSlot(ctx context.Context, next pipeline.StartMode, found
 	}
 
 	found.closeSQL(ctx) // the creation opens a connection of its own, and a limit may leave no room for both
-	created, err := s.createWithRetries(ctx, next != pipeline.ModeCreate)
+	created, err := s.createWithRetries(ctx, lock, next != pipeline.ModeCreate)
 	if pgerr.Is(err, pgerr.DuplicateObject) {
 		return nil, fmt.Errorf("create slot %s: %w", s.slotName(), errorpolicy.ErrConcurrentStart)
 	}
@@ -60,8 +60,8 @@ func (s *Starter) createSlot(ctx context.Context, next pipeline.StartMode, found
 }
 
 // dropInspectedSlot drops the slot, unless another instance has replaced or moved it since it was inspected.
-func (s *Starter) dropInspectedSlot(ctx context.Context, inspected *slot.State) error {
-	_, err := s.Lock.DropSlot(ctx, inspected.Confirmed)
+func (s *Starter) dropInspectedSlot(ctx context.Context, lock *slotlock.Lock, inspected *slot.State) error {
+	_, err := lock.DropSlot(ctx, inspected.Confirmed)
 	if pgerr.Is(err, pgerr.ObjectInUse, pgerr.UndefinedObject) {
 		return fmt.Errorf("drop slot %s: %w", s.slotName(), errorpolicy.ErrConcurrentStart)
 	}
@@ -69,14 +69,14 @@ func (s *Starter) dropInspectedSlot(ctx context.Context, inspected *slot.State) 
 }
 
 // createWithRetries creates the slot. While PostgreSQL finds its snapshot too large, it tries again for slot.DefaultCreateTimeout.
-func (s *Starter) createWithRetries(ctx context.Context, export bool) (*slot.Created, error) {
+func (s *Starter) createWithRetries(ctx context.Context, lock *slotlock.Lock, export bool) (*slot.Created, error) {
 	at := s.source.Slot
 	at.CreateWaits = s.logBlockers()
 	defer s.health.Clear(health.ProblemSlot)
 
 	deadline := time.Now().Add(slot.DefaultCreateTimeout)
 	for attempt := 1; ; attempt++ {
-		created, err := slot.CreateSlot(ctx, at, export)
+		created, err := slot.CreateSlot(ctx, lock, at, export)
 		if refused, is := errors.AsType[*slot.RefusedError](err); !is || !refused.SnapshotTooLarge || time.Now().After(deadline) {
 			return created, err
 		}

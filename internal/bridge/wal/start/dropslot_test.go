@@ -42,7 +42,7 @@ func TestAStartDropsNoSlotThatIsInUseAndAcceptsThatItIsGone(t *testing.T) {
 	if _, err := other.Start(ctx); err != nil {
 		t.Fatal(err)
 	}
-	err = s.dropInspectedSlot(ctx, server.Slot)
+	err = s.dropInspectedSlot(ctx, s.Lock, server.Slot)
 	if !errors.Is(err, errorpolicy.ErrConcurrentStart) || slots("active") != 1 {
 		t.Errorf("a slot in use: got %v, and %d slots in use", err, slots("active"))
 	}
@@ -52,7 +52,7 @@ func TestAStartDropsNoSlotThatIsInUseAndAcceptsThatItIsGone(t *testing.T) {
 	}
 	testkit.Eventually(t, time.Minute, func() bool { return slots("active") == 0 }, "the slot is free")
 	for _, state := range []string{"free", "gone"} {
-		err := s.dropInspectedSlot(ctx, server.Slot)
+		err := s.dropInspectedSlot(ctx, s.Lock, server.Slot)
 		if err != nil || slots("true") != 0 {
 			t.Errorf("a slot that is %s: got %v, and %d slots", state, err, slots("true"))
 		}

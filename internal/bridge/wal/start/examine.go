@@ -12,6 +12,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/drift"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -103,7 +104,7 @@ func OwnerError(ctx context.Context, src *source.Source, sql *pgx.Conn, conn *pu
 	if err := probe.readSlotOwnership(ctx, srv); err != nil || probe.ownsSlot {
 		return err
 	}
-	if err := probe.res.FindServer(ctx, sql); err != nil {
+	if err := probe.res.FindServer(ctx, slotlock.None, sql); err != nil {
 		return err
 	}
 	check := probe.checkUnread

@@ -27,7 +27,7 @@ const oneShotWait = time.Minute
 // wait longer.
 func (s *Starter) lock(ctx context.Context, sql *pgx.Conn) error {
 	var err error
-	if s.Lock == nil {
+	if s.Lock == slotlock.None {
 		s.Lock = slotlock.New(s.slotName())
 		err = s.source.TryLock(ctx, sql, s.Lock)
 	}
@@ -49,7 +49,7 @@ func (s *Starter) lock(ctx context.Context, sql *pgx.Conn) error {
 // not held.
 func (s *Starter) unlock() {
 	s.Lock.Release()
-	s.Lock = nil
+	s.Lock = slotlock.None
 }
 
 // standByForLock waits until the process that holds the start lock has released the lock or has taken the slot, but no

@@ -93,7 +93,7 @@ func (s *Starter) intactStreams(ctx context.Context, cp *publish.Checkpoint) (st
 func (s *Starter) checkHistory(ctx context.Context, srv *slot.Server, cp *publish.Checkpoint, streams []*publish.Stream) error {
 	asking, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 	defer cancel()
-	stream, err := slot.Connect(asking, s.source.Slot)
+	stream, err := slot.ConnectOn(asking, s.Lock, s.source.Slot)
 	if err != nil {
 		return err
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/owner"
@@ -57,7 +58,7 @@ func (g *rig) configure(published string) {
 	g.Starter = New(instance.NewResources(src))
 	g.must(g.res.DialNATS(g.t.Context()))
 	g.t.Cleanup(g.res.Conn.Close)
-	g.must(g.res.FindServer(g.t.Context(), g.sql))
+	g.must(g.res.FindServer(g.t.Context(), slotlock.None, g.sql))
 }
 
 func (g *rig) must(err error) {

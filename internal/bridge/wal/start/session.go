@@ -13,7 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/tablecopy"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
-	"github.com/tidegate-cdc/tidegate/internal/pg/slotsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/process/login"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
@@ -29,9 +29,9 @@ import (
 //     publication.
 //   - The session reads the checkpoint only when it holds the slot, so that no other session is still changing the
 //     checkpoint.
-func (s *Starter) runSession(ctx context.Context, next pipeline.StartMode, found *findings, streams []*publish.Stream) error {
+func (s *Starter) runSession(ctx context.Context, lock *slotlock.Lock, next pipeline.StartMode, found *findings, streams []*publish.Stream) error {
 	cp := found.checkpoint
-	o := s.sessionOptions(next, found, streams)
+	o := s.sessionOptions(lock, next, found, streams)
 
 	// 1. Read the definitions of the published tables. Then look whether rows may have been missed: the database was
 	// restored, or an earlier slot has vanished. If so, record that in NATS, so that a recovery looks for those rows.
@@ -40,7 +40,7 @@ func (s *Starter) runSession(ctx context.Context, next pipeline.StartMode, found
 	if err != nil {
 		return err
 	}
-	lostHistory, err := s.recordLostHistory(ctx, found.sql, &o, cp)
+	lostHistory, err := s.recordLostHistory(ctx, lock, found.sql, &o, cp)
 	if err != nil {
 		return err
 	}
@@ -49,13 +49,13 @@ func (s *Starter) runSession(ctx context.Context, next pipeline.StartMode, found
 	if next.MakesSlot() && !s.replayKeepsSlot(found) {
 		// If an earlier replay has published the rows of an open gap, record that first. Only the checkpoint's empty
 		// phase shows that this replay has ended, and SavePhase is about to set a phase.
-		if _, err := s.res.Records().NarrowGap(ctx); kvrecord.UnlessDamaged(err) != nil {
+		if _, err := s.res.Records().Under(lock).NarrowGap(ctx); kvrecord.UnlessDamaged(err) != nil {
 			return err
 		}
-		if err := pipeline.SavePhase(ctx, s.res, cp, next, streams); err != nil {
+		if err := pipeline.SavePhase(ctx, lock, s.res, cp, next, streams); err != nil {
 			return err
 		}
-		created, err := s.createSlot(ctx, next, found)
+		created, err := s.createSlot(ctx, lock, next, found)
 		if err != nil {
 			return err
 		}
@@ -82,10 +82,10 @@ func (s *Starter) runSession(ctx context.Context, next pipeline.StartMode, found
 		if err := s.checkChangedIDs(ctx, sql, found.described, described); err != nil {
 			return err
 		}
-		if err := s.recordOutboxes(ctx, next, cp, boundaries, described); err != nil || !lostHistory {
+		if err := s.recordOutboxes(ctx, lock, next, cp, boundaries, described); err != nil || !lostHistory {
 			return err
 		}
-		return s.endLostHistory(ctx, sql, next)
+		return s.endLostHistory(ctx, lock, sql, next)
 	}
 	// When to write these records depends on the mode. Instances that cannot use the start lock go on, and may
 	// compete for a slot that is resumed. So a resuming start writes the records only after it has won the slot. Every
@@ -109,7 +109,7 @@ func (s *Starter) runSession(ctx context.Context, next pipeline.StartMode, found
 	// An existing slot is adopted. Save a checkpoint first, so that other instances know that this source uses the
 	// slot.
 	if cp == nil && !next.MakesSlot() {
-		if err := pipeline.SavePhase(ctx, s.res, nil, next, streams); err != nil {
+		if err := pipeline.SavePhase(ctx, lock, s.res, nil, next, streams); err != nil {
 			return err
 		}
 	}
@@ -125,7 +125,7 @@ func (s *Starter) runSession(ctx context.Context, next pipeline.StartMode, found
 }
 
 // sessionOptions returns the options that are known before the slot is prepared.
-func (s *Starter) sessionOptions(next pipeline.StartMode, found *findings, streams []*publish.Stream) pipeline.Options {
+func (s *Starter) sessionOptions(lock *slotlock.Lock, next pipeline.StartMode, found *findings, streams []*publish.Stream) pipeline.Options {
 	srv := found.server
 	cp := found.checkpoint
 	o := pipeline.Options{
@@ -138,7 +138,7 @@ func (s *Starter) sessionOptions(next pipeline.StartMode, found *findings, strea
 		Parker:       parker.New,
 		OldRows:      s.watched(oldrows.CopyAll),
 		ReplayOnly:   s.replayOnly(),
-		Postgres:     pipeline.Postgres{Connect: found.connectSlot, WatchShutdown: watchShutdown, Drift: s.drift, Tables: s.tableWatcher, Server: s.drift},
+		Postgres:     pipeline.Postgres{Connect: found.connectSlot(lock), WatchShutdown: watchShutdown, Drift: s.drift, Tables: s.tableWatcher, Server: s.drift},
 	}
 	if s.replayKeepsSlot(found) {
 		o.OldRows = s.watched(s.replayOptions().LeaveGapOpen)
@@ -198,33 +198,36 @@ func (s *Starter) checkChangedIDs(ctx context.Context, sql *pgx.Conn, checked, n
 
 // recordOutboxes stores three records in NATS for each outbox, where they apply: how its message ids are made, which of
 // its rows were published before tidegate took the table over, and which rows the slot will never send.
-func (s *Starter) recordOutboxes(ctx context.Context, next pipeline.StartMode, cp *publish.Checkpoint, boundaries *unsent.Recorder, described source.Described) error {
+func (s *Starter) recordOutboxes(ctx context.Context, lock *slotlock.Lock, next pipeline.StartMode, cp *publish.Checkpoint, boundaries *unsent.Recorder, described source.Described) error {
 	sql := boundaries.SQL
 	ids, err := s.res.Records().ReadIDs(ctx)
 	if err != nil {
 		return err
 	}
 	for _, o := range s.source.Outboxes {
-		if _, err := s.res.Records().RecordIDs(ctx, sql, ids, o, described.Fitting(o)); err != nil {
+		if _, err := s.res.Records().Under(lock).RecordIDs(ctx, sql, ids, o, described.Fitting(o)); err != nil {
 			return err
 		}
 	}
 	// This runs after the slot's snapshot was taken, so that the record includes every row that the initial copy skips
 	// as published already.
-	if err := s.recordTakeovers(ctx, sql, next, cp); err != nil {
+	if err := s.recordTakeovers(ctx, lock, sql, next, cp); err != nil {
 		return err
 	}
-	return boundaries.RecordBoundaries(ctx, described)
+	return boundaries.RecordBoundaries(ctx, lock, described)
 }
 
-// connectSlot opens the session's replication connection. The stream reads the slot's position on f.sql, which is idle then.
-func (f *findings) connectSlot(ctx context.Context, c slot.Config) (pipeline.Replication, error) {
-	stream, err := slot.Connect(ctx, c)
-	if err != nil {
-		return nil, err
+// connectSlot returns the function that gives the session the lock's replication connection. The stream reads the slot's position on
+// f.sql, which is idle then.
+func (f *findings) connectSlot(lock *slotlock.Lock) func(context.Context, slot.Config) (pipeline.Replication, error) {
+	return func(ctx context.Context, c slot.Config) (pipeline.Replication, error) {
+		stream, err := slot.ConnectOn(ctx, lock, c)
+		if err != nil {
+			return nil, err
+		}
+		stream.PositionSQL = f.sql
+		return stream, nil
 	}
-	slotsql.Set(stream, f.sql)
-	return stream, nil
 }
 
 // prepareBoundaries returns the recorder of the outboxes' boundaries, which say which rows the slot will never send. It

@@ -11,6 +11,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/process/notice"
 	"github.com/tidegate-cdc/tidegate/internal/retry"
@@ -37,7 +38,7 @@ func (s *Starter) standBy(ctx context.Context, srv *slot.Server) error {
 		// error is ignored: with an outdated note, a later takeover may only have to wait a little.
 		if last != 0 {
 			if sql, err := s.source.ConnectSQL(ctx, "setup"); err == nil {
-				_ = s.res.FindServer(ctx, sql)
+				_ = s.res.FindServer(ctx, slotlock.None, sql)
 				source.CloseSQL(ctx, sql)
 			}
 		}

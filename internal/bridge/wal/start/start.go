@@ -11,6 +11,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/owner"
@@ -72,7 +73,7 @@ func (s *Starter) Run(ctx context.Context) error {
 	if found.schemaErr != nil && !errorpolicy.IsSchema(found.schemaErr) {
 		return found.schemaErr
 	}
-	if err := s.res.FindServer(s.Lock.In(ctx), sql); err != nil {
+	if err := s.res.FindServer(ctx, s.Lock, sql); err != nil {
 		return err
 	}
 
@@ -95,15 +96,15 @@ func (s *Starter) Run(ctx context.Context) error {
 
 	// 4 to 8. The start keeps the lock until its session ends. It releases the lock earlier if it has to stand by for
 	// an unfinished replay.
-	err = s.runLocked(s.Lock.In(ctx), found)
+	err = s.runLocked(ctx, s.Lock, found)
 	if replaying, ok := errors.AsType[*replayingError](err); ok {
 		return s.yieldToReplay(ctx, replaying)
 	}
 	return err
 }
 
-// runLocked is the part of Run that needs the start lock. ctx carries the lock: see slotlock.Lock.In.
-func (s *Starter) runLocked(ctx context.Context, found *findings) (err error) {
+// runLocked is the part of Run that needs the start lock. Each step that writes takes the lock as an argument.
+func (s *Starter) runLocked(ctx context.Context, lock *slotlock.Lock, found *findings) (err error) {
 	// 4. Read the checkpoint. Step 1 has inspected the slot without the lock, so check that the slot has not changed
 	// since.
 	found.stored, err = s.loadCheckpoint(ctx, found.server)
@@ -141,13 +142,13 @@ func (s *Starter) runLocked(ctx context.Context, found *findings) (err error) {
 	}
 
 	// 7. Prepare NATS before a slot is created. A slot whose rows cannot be stored would only retain WAL.
-	streams, err := s.prepareNATS(ctx, found)
+	streams, err := s.prepareNATS(ctx, lock, found)
 	if err != nil {
 		return err
 	}
 
 	// 8. Create or take the slot, and publish.
-	return s.runSession(ctx, mode, found, streams)
+	return s.runSession(ctx, lock, mode, found, streams)
 }
 
 // waitForHolder stands by until the slot is free, unless a bridge of another source holds it. It closes sql before it

@@ -27,8 +27,8 @@ type Starter struct {
 	Observer Observer
 	// Replay is nil unless an operator has asked for a replay.
 	Replay *oldrows.ReplayOptions
-	// Lock is the start lock, which lets one process at a time create or replace the slot. It is nil between attempts.
-	// A command that holds the lock already, such as tidegate recover, sets this field before the first attempt.
+	// Lock is the start lock, which lets one process at a time create or replace the slot. It is slotlock.None between
+	// attempts. A command that holds the lock already, such as tidegate recover, sets this field before the first attempt.
 	Lock *slotlock.Lock
 
 	res *instance.Resources
@@ -99,6 +99,7 @@ func (noObserver) BeforeSession(context.Context)           {}
 func New(res *instance.Resources) *Starter {
 	return &Starter{
 		Observer: noObserver{},
+		Lock:     slotlock.None,
 		res:      res, source: res.Source, config: res.Config, log: res.Log, health: res.Health,
 		drift: drift.New(res.Source), tableWatcher: drift.NewTableWatcher(res.Source), fitness: fitness.New(res.Config, res.Link, res.Permissions),
 	}

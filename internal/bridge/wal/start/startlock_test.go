@@ -14,6 +14,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/oldrows"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/start"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
@@ -122,7 +123,7 @@ func TestAnOvertakenReplayChangesNothing(t *testing.T) {
 	}
 
 	for slots, state := range []string{"removed", "recovered"} {
-		err := relay.Replay(t.Context(), src, &oldrows.ReplayOptions{}, nil)
+		err := relay.Replay(t.Context(), src, &oldrows.ReplayOptions{}, slotlock.None)
 		if !errors.Is(err, start.ErrOvertaken) || inprocess.Slots(t, s.URL, "true") != slots {
 			t.Fatalf("%s: got %v, and %d slots", state, err, inprocess.Slots(t, s.URL, "true"))
 		}

@@ -12,8 +12,8 @@ import (
 )
 
 // prepareNATS opens or creates the buckets and streams, and then upgrades the state that an earlier release has left in them.
-func (s *Starter) prepareNATS(ctx context.Context, found *findings) ([]*publish.Stream, error) {
-	if err := slotlock.Check(ctx); err != nil {
+func (s *Starter) prepareNATS(ctx context.Context, lock *slotlock.Lock, found *findings) ([]*publish.Stream, error) {
+	if err := lock.Check(ctx); err != nil {
 		return nil, err
 	}
 	if err := s.openCheckpoints(ctx, found.stored); err != nil {
@@ -24,7 +24,7 @@ func (s *Starter) prepareNATS(ctx context.Context, found *findings) ([]*publish.
 		return nil, err
 	}
 	state := format1.State{Source: s.source, SQL: found.sql, NATS: s.res.Conn, Checkpoint: found.checkpoint}
-	if err := state.Upgrade(ctx, s.res.Checkpoints, found.server); err != nil {
+	if err := state.Upgrade(ctx, lock, s.res.Checkpoints, found.server); err != nil {
 		return nil, err
 	}
 	return streams, nil

@@ -8,17 +8,18 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/accounting/unsent"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
 // recordTakeovers records which rows are done already, for the outboxes that the slot has not published before. A record that was
 // lost is not made again, because it would hide missing rows from the repair.
-func (s *Starter) recordTakeovers(ctx context.Context, sql *pgx.Conn, next pipeline.StartMode, cp *publish.Checkpoint) error {
+func (s *Starter) recordTakeovers(ctx context.Context, lock *slotlock.Lock, sql *pgx.Conn, next pipeline.StartMode, cp *publish.Checkpoint) error {
 	first := isFirst(next)
 	added := unsent.Added(s.source, cp)
-	store := s.res.Records().ReadingOn(sql)
+	store := s.res.Records().ReadingOn(sql).Under(lock)
 	for _, o := range s.source.Outboxes {
-		s.res.RenewTakeover(ctx, o)
+		s.res.RenewTakeover(ctx, lock, o)
 		if o.TakesOver() && (first || added[o]) {
 			if err := store.RecordTakeover(ctx, o, outboxsql.Beginning{}, func() (bool, error) { return first, nil }); err != nil {
 				return err
