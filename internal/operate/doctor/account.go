@@ -38,9 +38,9 @@ func (f *Facts) readAccount(ctx context.Context) {
 			continue
 		}
 		if !s.review.Exists {
-			s.info.Config.Replicas = f.newReplicas(f.config.Streams[f.streamAt(s.name)].Replicas, s.info.Config.MaxBytes)
+			s.info.Config.Replicas = newReplicas(f.nats, f.account, f.config.Streams[streamAt(f.config, s.name)].Replicas, s.info.Config.MaxBytes)
 		}
-		st := store{name: s.name, key: fmt.Sprintf("streams[%d].max_bytes", f.streamAt(s.name)), size: s.info.Config.MaxBytes, replicas: s.info.Config.Replicas}
+		st := store{name: s.name, key: fmt.Sprintf("streams[%d].max_bytes", streamAt(f.config, s.name)), size: s.info.Config.MaxBytes, replicas: s.info.Config.Replicas}
 		if s.review.Exists {
 			st.info = s.info
 		}
@@ -53,7 +53,7 @@ func (f *Facts) readAccount(ctx context.Context) {
 		case info != nil:
 			return store{name, key, size, replicas, info}
 		case replicas == 1:
-			return store{name, key, size, f.newReplicas(f.source.Replicas(), size), nil}
+			return store{name, key, size, newReplicas(f.nats, f.account, f.source.Replicas(), size), nil}
 		}
 		return store{name, key, size, max(replicas, f.source.Replicas()), nil} // run also counts the configured replicas of streams that exist with fewer
 	}
@@ -62,7 +62,7 @@ func (f *Facts) readAccount(ctx context.Context) {
 		f.stores = append(f.stores, bucket("KV_"+publish.Bucket, "nats.checkpoints_max_bytes", f.config.NATS.CheckpointsMaxBytes, f.bucket))
 	}
 
-	parked, err := f.streamInfo(ctx, publish.ParkedStream)
+	parked, err := streamInfo(ctx, f.nats, f.refusals, publish.ParkedStream)
 	if err == nil || errors.Is(err, jetstream.ErrStreamNotFound) {
 		f.stores = append(f.stores, bucket(publish.ParkedStream, "park.max_bytes", f.config.Park.MaxBytes, parked))
 	}
@@ -70,12 +70,12 @@ func (f *Facts) readAccount(ctx context.Context) {
 
 // newReplicas returns the number of replicas that run will give a new stream or bucket. configured is 0 if run chooses. The servers behind a leaf
 // node cannot be counted, so only one is assumed there, unless the account has no tier for that.
-func (f *Facts) newReplicas(configured int, size int64) int {
-	servers := fitness.MostServers(f.nats)
-	if f.nats.BehindLeaf() && natstier.Allows(f.account, 1) {
+func newReplicas(conn *publish.Conn, info *jetstream.AccountInfo, configured int, size int64) int {
+	servers := fitness.MostServers(conn)
+	if conn.BehindLeaf() && natstier.Allows(info, 1) {
 		servers = 1
 	}
-	account := fitness.Account{Info: f.account}
+	account := fitness.Account{Info: info}
 	return account.ReplicasFor(configured, size, servers)
 }
 
@@ -114,7 +114,7 @@ func (s store) copies() int {
 // noTier returns the finding for a store whose number of replicas the account does not allow. One that exists stores no message then.
 func (f *Facts) noTier(s store) Finding {
 	lacks := natstier.Lacks(s.copies())
-	replicas := natstier.Choose(f.account, f.natsIsStandalone())
+	replicas := natstier.Choose(f.account, natsIsStandalone(f.nats))
 	if replicas == 0 {
 		return found(Fail, lacks, step(Do, "%s", natstier.Add(1)))
 	}
@@ -187,7 +187,7 @@ func (f *Facts) readsFinding(ctx context.Context, s store) Finding {
 	c := s.info.Config
 	limit, byDefault := (&fitness.Account{Info: f.account}).MaxConsumers(f.nats, &c)
 	atConsumerLimit := limit > 0 && s.info.State.Consumers >= limit
-	directFix := f.directGetFix(s)
+	directFix := directGetFix(f.nats, f.grants, s)
 
 	if directFix != nil && (atConsumerLimit || c.Retention != jetstream.LimitsPolicy) { // not tried, because that may close the link
 		return found(Fail, "behind a leaf node, with neither a direct get nor a free consumer: reading a large event would close the link to the hub", directFix...)
@@ -219,20 +219,20 @@ func (f *Facts) readsFinding(ctx context.Context, s store) Finding {
 }
 
 // directGetFix returns what is missing for direct gets, where large events need them.
-func (f *Facts) directGetFix(s store) (fix []Step) {
+func directGetFix(conn *publish.Conn, grants *publish.Grants, s store) (fix []Step) {
 	c := s.info.Config
-	if !f.nats.BehindLeaf() || s.name == publish.ParkedStream {
+	if !conn.BehindLeaf() || s.name == publish.ParkedStream {
 		return nil
 	}
-	if c.MaxMsgSize > 0 && int(c.MaxMsgSize) <= f.nats.MaxEntry() { // the stream takes no large event
+	if c.MaxMsgSize > 0 && int(c.MaxMsgSize) <= conn.MaxEntry() { // the stream takes no large event
 		return nil
 	}
 
 	if !c.AllowDirect {
 		fix = append(fix, step(NATS, "nats stream edit %s --force --allow-direct", shquote.Word(s.name)))
 	}
-	subject := source.PermittedAPI(f.nats) + "DIRECT.GET." + s.name
-	if f.grants != nil && !f.grants.Publish.Allows(subject) {
+	subject := source.PermittedAPI(conn) + "DIRECT.GET." + s.name
+	if grants != nil && !grants.Publish.Allows(subject) {
 		fix = append(fix, step(Do, "allow the user to publish to %s", subject))
 	}
 	return fix

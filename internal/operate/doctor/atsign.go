@@ -1,5 +1,9 @@
 package doctor
 
+import (
+	"github.com/tidegate-cdc/tidegate/publish"
+)
+
 // cutsSubjects reports whether a server cuts a subject at its last @ when it delivers a consumer's message from another server.
 func cutsSubjects(olderThan func(major, minor, patch int) bool) bool {
 	if olderThan(2, 11, 0) {
@@ -10,11 +14,11 @@ func cutsSubjects(olderThan func(major, minor, patch int) bool) bool {
 
 // atSign returns a finding if the connected server cuts subjects, and gets messages from other servers.
 // It fails if there is a row whose subject has an @. Otherwise it warns.
-func (f *Facts) atSign(hasRow bool) []Finding {
-	if f.nats == nil || f.natsIsStandalone() || !cutsSubjects(f.nats.OlderThan) {
+func atSign(conn *publish.Conn, hasRow bool) []Finding {
+	if conn == nil || natsIsStandalone(conn) || !cutsSubjects(conn.OlderThan) {
 		return nil
 	}
-	level, seen := Warn, "in a cluster or as a leaf node, nats-server "+f.nats.ServerVersion()+" delivers a wrong subject if it contains @"
+	level, seen := Warn, "in a cluster or as a leaf node, nats-server "+conn.ServerVersion()+" delivers a wrong subject if it contains @"
 	if hasRow {
 		level, seen = Fail, seen+", as that of a sampled row does"
 	} else {

@@ -7,13 +7,16 @@ import (
 	"slices"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/process/certfault"
+	"github.com/tidegate-cdc/tidegate/publish"
 )
 
 // natsCertificates warns of certificates of the connection to NATS that expire soon.
-func (f *Facts) natsCertificates() []Finding {
-	nc := f.nats.NATS()
+func natsCertificates(conn *publish.Conn) []Finding {
+	nc := conn.NATS()
 	state, err := nc.TLSConnectionState()
 	if err != nil {
 		return nil
@@ -28,9 +31,9 @@ func (f *Facts) natsCertificates() []Finding {
 }
 
 // postgresCertificates is natsCertificates for PostgreSQL. The server's certificate counts only if the client verifies it.
-func (f *Facts) postgresCertificates() []Finding {
-	conn, encrypted := f.sql.PgConn().Conn().(*tls.Conn)
-	settings := f.sql.Config().TLSConfig
+func postgresCertificates(sql *pgx.Conn, cfg *config.Config) []Finding {
+	conn, encrypted := sql.PgConn().Conn().(*tls.Conn)
+	settings := sql.Config().TLSConfig
 	if !encrypted || settings == nil {
 		return nil
 	}
@@ -39,7 +42,7 @@ func (f *Facts) postgresCertificates() []Finding {
 	if verifies := !settings.InsecureSkipVerify || settings.VerifyPeerCertificate != nil; verifies {
 		server = serverChain(conn.ConnectionState())
 	}
-	own := certfault.ReadChain(config.TLSFile(f.config.Postgres.URL, "sslcert"))
+	own := certfault.ReadChain(config.TLSFile(cfg.Postgres.URL, "sslcert"))
 	return expiring(certfault.Postgres(), server, own, time.Now())
 }
 

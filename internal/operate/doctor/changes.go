@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
@@ -18,13 +20,13 @@ import (
 func checkChanges(ctx context.Context, f *Facts) (all []Finding) {
 	for i, o := range f.source.Tables {
 		published := f.changes(ctx, i, o).of(o.Changes.Table)
-		all = append(all, f.withRealGeometries(ctx, o, published)...)
+		all = append(all, withRealGeometries(ctx, f.sql, f.config, f.tables, o, published)...)
 		if o.Shape != nil && o.Shape.LackingValue() != "" {
 			finding := found(Warn, o.Shape.LackingValue(), step(Do, "correct tables[%d].only, unless a migration will add the value", i))
 			finding.Why = "the value selects no row; if it was renamed, the table is suspended"
 			all = append(all, finding.of(o.Changes.Table))
 		}
-		all = append(all, f.breaksOn18(ctx, o.Changes.Table, f.config.Slot.TablesPublication)...)
+		all = append(all, breaksOn18(ctx, f.sql, f.server, o.Changes.Table, f.config.Slot.TablesPublication)...)
 	}
 	return all
 }
@@ -52,7 +54,7 @@ func (f *Facts) changes(ctx context.Context, i int, o *source.Outbox) Finding {
 
 	hasGeometry := o.Places != nil
 	if hasGeometry {
-		if closed, is := f.closedPostGIS(ctx); is {
+		if closed, is := closedPostGIS(ctx, f.sql, f.database.role); is {
 			closed.Level = Warn
 			closed.Why = "the bridge needs PostGIS for every geometry but a point with SRID 4326"
 			return closed
@@ -91,8 +93,8 @@ func lacksFullIdentity(o *source.Outbox, r *catalog.Relation) Finding {
 
 // breaksOn18 warns of a generated column in the replica identity of a table or its partitions. An upgrade leaves the publication
 // without publish_generated_columns, and PostgreSQL 18 then refuses updates.
-func (f *Facts) breaksOn18(ctx context.Context, table, publication string) []Finding {
-	if f.server.Version >= 180000 {
+func breaksOn18(ctx context.Context, sql *pgx.Conn, server *slot.Server, table, publication string) []Finding {
+	if server.Version >= 180000 {
 		return nil
 	}
 
@@ -100,7 +102,7 @@ func (f *Facts) breaksOn18(ctx context.Context, table, publication string) []Fin
 	query := `SELECT coalesce(min(` + pgcatalog.Unidentified("t.id", "'n'") + `), '') FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace,
 		LATERAL (` + pgcatalog.Parts("c.oid") + `) t WHERE n.nspname = $1 AND c.relname = $2`
 	schema, name, _ := strings.Cut(table, ".")
-	if err := f.sql.QueryRow(ctx, query, schema, name).Scan(&column); err != nil {
+	if err := sql.QueryRow(ctx, query, schema, name).Scan(&column); err != nil {
 		return one(couldNotCheck("its generated columns", err).of(table))
 	}
 	if column == "" {
@@ -125,7 +127,7 @@ func (f *Facts) changesPublished(ctx context.Context, o *source.Outbox) Finding 
 	}
 
 	if in.Absent {
-		why := f.whyCannotPublish([]string{o.Changes.Table})
+		why := whyCannotPublish(f.config, f.database, f.tables, []string{o.Changes.Table})
 		if why == "" {
 			return ok("%s: the next start of tidegate run adds it", in.Seen)
 		}
@@ -154,7 +156,7 @@ func stepsOf(fix string, isSQL bool) []Step {
 }
 
 // moveTo returns the steps that send the outboxes and tables of one stream to another.
-func (f *Facts) moveTo(from, to string) (steps []Step) {
+func moveTo(src *source.Source, outboxes []*source.Outbox, from, to string) (steps []Step) {
 	add := func(list string, all []*source.Outbox) {
 		for i, o := range all {
 			if o.StreamName == from {
@@ -162,7 +164,7 @@ func (f *Facts) moveTo(from, to string) (steps []Step) {
 			}
 		}
 	}
-	add("outboxes", f.outboxes)
-	add("tables", f.source.Tables)
+	add("outboxes", outboxes)
+	add("tables", src.Tables)
 	return steps
 }

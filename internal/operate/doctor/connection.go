@@ -33,7 +33,7 @@ func checkConnection(_ context.Context, f *Facts) []Finding {
 	}
 	c := f.sql.Config()
 	reached := ok("%s, database %s, as %s", net.JoinHostPort(c.Host, strconv.Itoa(int(c.Port))), c.Database, c.User)
-	return append(one(reached), f.postgresCertificates()...)
+	return append(one(reached), postgresCertificates(f.sql, f.config)...)
 }
 
 // checkReplication reports the outcome of readReplication.
@@ -48,10 +48,10 @@ func checkReplication(_ context.Context, f *Facts) []Finding {
 	}
 
 	fix := f.fixConnection(f.replicationErr, url, key)
-	if f.isPooler(f.replicationErr) {
+	if isPooler(f.replicationErr) {
 		fix = f.orPoll(bypassPooler())
 	}
-	if f.refusesToken() {
+	if refusesToken(f.provider, f.database, f.replicationErr) {
 		fix = append(f.setting(iamForReplication, "1", false), fix...)
 	}
 	return one(found(Fail, cause(f.replicationErr), fix...))
@@ -60,17 +60,17 @@ func checkReplication(_ context.Context, f *Facts) []Finding {
 const iamForReplication = "rds.iam_auth_for_replication"
 
 // refusesToken reports whether RDS has refused a login for replication, and takes no IAM tokens for that.
-func (f *Facts) refusesToken() bool {
-	pg, refused := errors.AsType[*pgconn.PgError](f.replicationErr)
+func refusesToken(provider string, db database, replicationErr error) bool {
+	pg, refused := errors.AsType[*pgconn.PgError](replicationErr)
 	loginRefused := refused && strings.HasPrefix(pg.Code, "28")
-	onRDS := f.provider == "rds" || f.provider == "aurora"
-	value := f.database.settings[iamForReplication]
+	onRDS := provider == "rds" || provider == "aurora"
+	value := db.settings[iamForReplication]
 	takesTokens := value == "on" || value == "1"
 	return loginRefused && onRDS && !takesTokens
 }
 
 // isPooler reports whether the refusal of replication may come from a pooler in front of the server.
-func (f *Facts) isPooler(err error) bool {
+func isPooler(err error) bool {
 	var pg *pgconn.PgError
 	if !errors.As(err, &pg) {
 		return false
@@ -103,7 +103,7 @@ func checkPooler(ctx context.Context, f *Facts) []Finding {
 	if f.databaseErr != nil {
 		return one(couldNotCheck("whether there is a pooler", f.databaseErr))
 	}
-	if err := f.findBalancer(ctx); err != nil {
+	if err := findBalancer(ctx, f.sql, f.slot, f.database); err != nil {
 		return one(found(Fail, cause(err), step(Do, "%s", slot.Explain(err))))
 	}
 
@@ -132,8 +132,8 @@ func bypassPooler() Step {
 
 // findBalancer returns the refusal of a further connection whose reads go to a standby. Pgpool-II draws a server for each session, so
 // the first one may have been lucky. Any other failure to connect ends the search with nil.
-func (f *Facts) findBalancer(ctx context.Context) error {
-	if !pgsession.Proxied(f.sql.PgConn()) || len(f.database.standbys) == 0 {
+func findBalancer(ctx context.Context, sql *pgx.Conn, slotCfg slot.Config, db database) error {
+	if !pgsession.Proxied(sql.PgConn()) || len(db.standbys) == 0 {
 		return nil
 	}
 
@@ -142,7 +142,7 @@ func (f *Facts) findBalancer(ctx context.Context) error {
 
 	const sessions = 12
 	for range sessions {
-		conn, err := slot.ConnectSQL(ctx, f.slot, "doctor")
+		conn, err := slot.ConnectSQL(ctx, slotCfg, "doctor")
 		if errors.Is(err, pgsession.ErrBalanced) {
 			return err
 		}

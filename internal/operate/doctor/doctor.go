@@ -171,7 +171,7 @@ func (c check) complete(f *Facts, finding *Finding) {
 	finding.Caution = cautionOf(finding.Fix)
 	finding.bestCaution = cautionOf(finding.bestFix())
 	for i := range finding.Fix {
-		f.escape(&finding.Fix[i])
+		escapeStep(f.sql, &finding.Fix[i])
 	}
 }
 

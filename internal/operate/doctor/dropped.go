@@ -12,13 +12,13 @@ import (
 
 // uncoveredEvents returns a finding if a stream with retention interest may lack a consumer for some events.
 // The result is true with every finding, also with one that says that the consumers could not be read.
-func (f *Facts) uncoveredEvents(ctx context.Context, s *stream) (Finding, bool) {
+func uncoveredEvents(ctx context.Context, conn *publish.Conn, s *stream) (Finding, bool) {
 	if s.info.Config.Retention != jetstream.InterestPolicy {
 		return Finding{}, false
 	}
 
 	var in publish.Interest
-	st, err := f.nats.OpenStream(ctx, s.name, s.subjects)
+	st, err := conn.OpenStream(ctx, s.name, s.subjects)
 	if err == nil {
 		in, err = st.ReadInterest(ctx)
 	}
@@ -44,13 +44,13 @@ func (f *Facts) uncoveredEvents(ctx context.Context, s *stream) (Finding, bool) 
 // inLocalDomain returns a stream that acknowledges the subjects of s in the domain of the connected server, if the bridge uses
 // another domain. It returns "" if there is none, or if the user may not ask.
 // Any failed request also counts as none. Of several, it returns the last.
-func (f *Facts) inLocalDomain(ctx context.Context, s *stream) (other string) {
-	js := f.nats.JetStream()
-	if js.Options().Domain == "" || f.grants == nil || !f.grants.Publish.Allows("$JS.API.INFO") {
+func inLocalDomain(ctx context.Context, conn *publish.Conn, refused *refusals, grants *publish.Grants, s *stream) (other string) {
+	js := conn.JetStream()
+	if js.Options().Domain == "" || grants == nil || !grants.Publish.Allows("$JS.API.INFO") {
 		return ""
 	}
 
-	_ = f.refusals.ask(ctx, func(ctx context.Context) error { // a leaf node may have no JetStream
+	_ = refused.ask(ctx, func(ctx context.Context) error { // a leaf node may have no JetStream
 		local, err := jetstream.New(js.Conn())
 		if err != nil {
 			return err

@@ -3,6 +3,8 @@ package doctor
 import (
 	"regexp"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 )
 
@@ -10,11 +12,11 @@ import (
 // quoted for the shell.
 var sqlInAdvice = regexp.MustCompile(`(?s)\b(?:ALTER|CREATE|DROP|GRANT|DO|COMMENT) [A-Z$].*?(?:$|tidegate migrate )`)
 
-// escape writes the SQL of a step so that it stays on one line, and runs whatever the client_encoding of psql is.
+// escapeStep writes the SQL of a step so that it stays on one line, and runs whatever the client_encoding of psql is.
 // Without a connection, or with SQL_ASCII, it escapes only unprintable characters. Steps of kinds other than SQL and Do stay as they are.
-func (f *Facts) escape(s *Step) {
+func escapeStep(sql *pgx.Conn, s *Step) {
 	escape := pgquote.Printable
-	if f.sql != nil && f.sql.PgConn().ParameterStatus("server_encoding") != "SQL_ASCII" {
+	if sql != nil && sql.PgConn().ParameterStatus("server_encoding") != "SQL_ASCII" {
 		escape = pgquote.ASCII
 	}
 	if s.Kind == SQL {

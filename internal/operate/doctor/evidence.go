@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/tidegate-cdc/tidegate/event"
@@ -16,12 +17,14 @@ import (
 
 // mappingCheck is an outbox whose mapping is checked against its table.
 type mappingCheck struct {
-	*Facts
+	sql      *pgx.Conn
 	table    *outboxsql.Table
 	evidence *evidence.Table
 	// key is that of the outbox in the file, such as outboxes[0].
-	key    string
-	stream string
+	key   string
+	polls bool
+	// mayHavePublished means that the source has started, and that its stream is not known to have stayed empty.
+	mayHavePublished bool
 }
 
 // checkEvidence applies to an existing file the checks that init applies to its guesses.
@@ -34,7 +37,9 @@ func evidenceOf(ctx context.Context, f *Facts, i int, o *source.Outbox) []Findin
 	if !t.readable() || t.outbox == nil {
 		return nil // other checks report these
 	}
-	m := &mappingCheck{Facts: f, table: t.outbox, key: fmt.Sprintf("outboxes[%d]", i), stream: o.StreamName}
+	m := &mappingCheck{sql: f.sql, table: t.outbox, key: fmt.Sprintf("outboxes[%d]", i), polls: f.polls()}
+	stayedEmpty := func(s *stream) bool { return s.name == o.StreamName && s.info != nil && s.info.State.LastSeq == 0 }
+	m.mayHavePublished = !f.unstarted && !slices.ContainsFunc(f.streams, stayedEmpty)
 	return m.findings(ctx)
 }
 
@@ -153,10 +158,10 @@ func (m *mappingCheck) referrers(ctx context.Context) ([]Finding, error) {
 
 // turnover warns if the statistics suggest that the application deletes the rows of a polled outbox at once.
 func (m *mappingCheck) turnover(ctx context.Context) ([]Finding, error) {
-	if !m.polls() {
+	if !m.polls {
 		return nil, nil
 	}
-	if m.table.Deletes && m.mayHavePublished() { // polling then leaves the same statistics
+	if m.table.Deletes && m.mayHavePublished { // polling then leaves the same statistics
 		return nil, nil
 	}
 
@@ -168,10 +173,4 @@ func (m *mappingCheck) turnover(ctx context.Context) ([]Finding, error) {
 		step(Do, "if it does, let it keep the rows, or use source.kind: wal with %s.rows: deleted", m.key))
 	finding.Why = "polling never sees such a row"
 	return one(finding), nil
-}
-
-// mayHavePublished reports whether the source has started, and its stream is not known to have stayed empty.
-func (m *mappingCheck) mayHavePublished() bool {
-	stayedEmpty := func(s *stream) bool { return s.name == m.stream && s.info != nil && s.info.State.LastSeq == 0 }
-	return !m.unstarted && !slices.ContainsFunc(m.streams, stayedEmpty)
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/start"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
+	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/process/natsuser"
 	"github.com/tidegate-cdc/tidegate/internal/process/waitlimit"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -135,13 +136,13 @@ func (f *Facts) dialNATS(ctx context.Context) (*publish.Conn, error) {
 	}
 
 	f.jwt = natsuser.JWTOf(conn.NATS())
-	f.asOperator = natsuser.MustNotPublish(f.natsUser())
+	f.asOperator = natsuser.MustNotPublish(natsUser(f.config, f.jwt))
 	refusal := natsuser.CheckInbox(ctx, conn.NATS())
 	if refusal == nil {
 		return conn, nil
 	}
 
-	if ofOperator := f.dialAsOperator(ctx); ofOperator != nil {
+	if ofOperator := dialAsOperator(ctx, f.refusals, f.config, f.source); ofOperator != nil {
 		conn.Close()
 		f.asOperator = true
 		return ofOperator, nil
@@ -154,28 +155,28 @@ func (f *Facts) dialNATS(ctx context.Context) (*publish.Conn, error) {
 }
 
 // natsUser returns the name of the NATS user, from its JWT or the configuration. It is "" if neither has one.
-func (f *Facts) natsUser() string {
-	if f.jwt != nil {
-		return f.jwt.Name
+func natsUser(cfg *config.Config, jwt *natsuser.JWT) string {
+	if jwt != nil {
+		return jwt.Name
 	}
 
-	first, _, _ := strings.Cut(f.config.NATS.URL, ",")
+	first, _, _ := strings.Cut(cfg.NATS.URL, ",")
 	if u, err := url.Parse(first); err == nil && u.User != nil {
 		return u.User.Username()
 	}
-	return f.config.NATS.User
+	return cfg.NATS.User
 }
 
 // dialAsOperator returns a connection with the inbox of operators, or nil if the user may not read that inbox.
-func (f *Facts) dialAsOperator(ctx context.Context) *publish.Conn {
-	own := *f.config
+func dialAsOperator(ctx context.Context, refused *refusals, cfg *config.Config, configured *source.Source) *publish.Conn {
+	own := *cfg
 	own.NATS.InboxPrefix = natsuser.OperatorInbox(own.NATS.InboxPrefix)
-	src, err := source.New(&own, f.source.Log)
+	src, err := source.New(&own, configured.Log)
 	if err != nil {
 		return nil
 	}
 
-	conn, err := src.DialNATS(ctx, publish.Hooks{Refused: f.refusals.record})
+	conn, err := src.DialNATS(ctx, publish.Hooks{Refused: refused.record})
 	if err != nil {
 		return nil
 	}
@@ -192,13 +193,13 @@ func (f *Facts) readCheckpoint(ctx context.Context) {
 		return err
 	})
 	f.checkpoint = history.UnlessRefused(f.stored, f.server != nil && f.server.Slot != nil)
-	f.bucket, _ = f.streamInfo(ctx, "KV_"+publish.Bucket) // the bucket may not exist yet
+	f.bucket, _ = streamInfo(ctx, f.nats, f.refusals, "KV_"+publish.Bucket) // the bucket may not exist yet
 }
 
 // streamInfo reads the configuration and the state of a stream.
-func (f *Facts) streamInfo(ctx context.Context, name string) (info *jetstream.StreamInfo, err error) {
-	err = f.refusals.ask(ctx, func(ctx context.Context) error {
-		handle, err := f.nats.JetStream().Stream(ctx, name)
+func streamInfo(ctx context.Context, conn *publish.Conn, refused *refusals, name string) (info *jetstream.StreamInfo, err error) {
+	err = refused.ask(ctx, func(ctx context.Context) error {
+		handle, err := conn.JetStream().Stream(ctx, name)
 		if err != nil {
 			return err
 		}
@@ -239,5 +240,5 @@ func (f *Facts) readStream(ctx context.Context, s *stream) {
 	if !s.review.Now.IsZero() {
 		s.skew = clockOf(before, s.review.Now, time.Now())
 	}
-	s.info, s.err = f.streamInfo(ctx, s.name)
+	s.info, s.err = streamInfo(ctx, f.nats, f.refusals, s.name)
 }

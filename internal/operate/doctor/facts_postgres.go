@@ -43,9 +43,9 @@ func (d *database) slot(name string) *pgcatalog.SlotRow {
 }
 
 // pluginSlots returns the names of the database's slots that read through a publication.
-func (f *Facts) pluginSlots() (names []string) {
-	for _, s := range f.database.slots {
-		if s.Plugin == slot.Plugin && s.Database == f.server.Database {
+func pluginSlots(server *slot.Server, db database) (names []string) {
+	for _, s := range db.slots {
+		if s.Plugin == slot.Plugin && s.Database == server.Database {
 			names = append(names, s.Name)
 		}
 	}
@@ -54,7 +54,7 @@ func (f *Facts) pluginSlots() (names []string) {
 
 // otherReaders returns the names of the slots that may read through the bridge's publications, except one that is provably the bridge's.
 func (f *Facts) otherReaders() []string {
-	return slices.DeleteFunc(f.pluginSlots(), func(name string) bool { return name == f.slot.Slot && f.ownsSlot() })
+	return slices.DeleteFunc(pluginSlots(f.server, f.database), func(name string) bool { return name == f.slot.Slot && f.ownsSlot() })
 }
 
 // readPostgresFacts connects, and reads all facts of PostgreSQL. A read that fails stores its error in f, and the others go on.
@@ -70,7 +70,7 @@ func (f *Facts) readPostgresFacts(ctx context.Context) {
 	}
 
 	for _, read := range []func(context.Context){
-		func(ctx context.Context) { f.server, f.serverErr = f.readServer(ctx) },
+		func(ctx context.Context) { f.server, f.serverErr = readServer(ctx, f.sql, f.polls(), f.slot) },
 		func(ctx context.Context) { f.databaseErr = f.readDatabase(ctx) },
 		func(ctx context.Context) { f.publication, f.pubErr = readPublication(ctx, f.sql, f.slot.Publication) },
 		func(ctx context.Context) { f.tablesErr = f.readTables(ctx) },
@@ -92,13 +92,13 @@ func (f *Facts) readYield(ctx context.Context) {
 }
 
 // readServer is slot.Inspect. For polling it leaves out the slot and the WAL, whose functions a server without logical replication may refuse.
-func (f *Facts) readServer(ctx context.Context) (*slot.Server, error) {
-	if !f.polls() {
-		return slot.Inspect(ctx, f.sql, f.slot)
+func readServer(ctx context.Context, sql *pgx.Conn, polls bool, slotCfg slot.Config) (*slot.Server, error) {
+	if !polls {
+		return slot.Inspect(ctx, sql, slotCfg)
 	}
 	const query = `SELECT datname, oid, current_setting('server_version_num')::int, pg_is_in_recovery() FROM pg_database WHERE datname = current_database()`
 	var s slot.Server
-	if err := f.sql.QueryRow(ctx, query).Scan(&s.Database, &s.DatabaseOID, &s.Version, &s.Standby); err != nil {
+	if err := sql.QueryRow(ctx, query).Scan(&s.Database, &s.DatabaseOID, &s.Version, &s.Standby); err != nil {
 		return nil, fmt.Errorf("inspect server: %w", err)
 	}
 	return &s, nil

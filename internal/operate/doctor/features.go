@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/tidegate-cdc/tidegate/internal/geo/lookup"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
@@ -21,7 +23,7 @@ func checkFeatures(_ context.Context, f *Facts) []Finding {
 		if o.Features == nil {
 			return nil
 		}
-		return f.withRealGeometries(ctx, o, f.features(ctx, i, o).of(o.Features.Table))
+		return withRealGeometries(ctx, f.sql, f.config, f.tables, o, f.features(ctx, i, o).of(o.Features.Table))
 	})
 	all = append(all, f.eachOutbox(pairingOf)...)
 	if len(all) == 0 {
@@ -44,14 +46,14 @@ func (f *Facts) features(ctx context.Context, i int, o *source.Outbox) Finding {
 
 	var missing []privilege.Grant
 	if err != nil {
-		missing = f.missingToLookUp(ctx, o.Features, t)
+		missing = missingToLookUp(ctx, f.sql, o.Features, t)
 	}
 
 	switch {
 	case err == nil && away != "":
 		return found(Warn, "look-ups use the primary, as the server of postgres.lookup_url does not answer: "+away,
 			step(Do, "restore that server, correct postgres.lookup_url, or look up on the primary only"), step(Config, `postgres.lookup_url: ""`))
-	case err == nil && f.lacksIndexOn(t, o.Features.ID):
+	case err == nil && lacksIndexOn(t, o.Features.ID):
 		return found(Warn, fmt.Sprintf("no index begins with %s: every look-up scans the whole table", strings.Join(o.Features.ID, " or ")),
 			step(SQL, "CREATE INDEX ON %s (%s)", pgquote.Table(name), pgquote.Idents(o.Features.ID...)))
 	case err == nil:
@@ -71,7 +73,7 @@ func (f *Facts) features(ctx context.Context, i int, o *source.Outbox) Finding {
 		return noTable(name, "the table does not exist", fmt.Sprintf("outboxes[%d].feature.table", i))
 	}
 
-	if closed, is := f.closedPostGIS(ctx); is {
+	if closed, is := closedPostGIS(ctx, f.sql, f.database.role); is {
 		return closed
 	}
 	return found(Fail, oneLine(err), fixFeature(i, o.Features, t, exitcode.Hint(err))...)
@@ -79,19 +81,19 @@ func (f *Facts) features(ctx context.Context, i int, o *source.Outbox) Finding {
 
 // missingToLookUp returns the grants that the role lacks on a feature table, and with them those for PostGIS. It returns none if the role
 // may read the columns of a look-up, or if the server does not answer.
-func (f *Facts) missingToLookUp(ctx context.Context, l *lookup.Table, t *tableFacts) []privilege.Grant {
+func missingToLookUp(ctx context.Context, sql *pgx.Conn, l *lookup.Table, t *tableFacts) []privilege.Grant {
 	columns := slices.DeleteFunc(l.Columns(), func(name string) bool { return !t.has(name) })
-	if own, _ := privilege.MissingToRead(ctx, f.sql.PgConn(), l.Table, columns); len(own) == 0 {
+	if own, _ := privilege.MissingToRead(ctx, sql.PgConn(), l.Table, columns); len(own) == 0 {
 		return nil
 	}
-	all, _ := privilege.MissingToRead(ctx, f.sql.PgConn(), l.Table, columns, privilege.ToRead(privilege.SpatialReferences)...)
+	all, _ := privilege.MissingToRead(ctx, sql.PgConn(), l.Table, columns, privilege.ToRead(privilege.SpatialReferences)...)
 	return all
 }
 
 // closedPostGIS returns a finding, and true, if the role lacks a grant without which PostGIS transforms no geometry for it.
-func (f *Facts) closedPostGIS(ctx context.Context) (Finding, bool) {
-	missing, _ := privilege.Missing(ctx, f.sql.PgConn(), privilege.ToRead(privilege.SpatialReferences))
-	return found(Fail, fmt.Sprintf("role %s may not use PostGIS", f.database.role), granting(missing)...), len(missing) > 0
+func closedPostGIS(ctx context.Context, sql *pgx.Conn, role string) (Finding, bool) {
+	missing, _ := privilege.Missing(ctx, sql.PgConn(), privilege.ToRead(privilege.SpatialReferences))
+	return found(Fail, fmt.Sprintf("role %s may not use PostGIS", role), granting(missing)...), len(missing) > 0
 }
 
 // isLastingAnswer reports whether the server has answered a look-up with an error that the bridge retries, but that does not pass by itself. Examples
@@ -120,6 +122,6 @@ func fixFeature(i int, l *lookup.Table, t *tableFacts, hint string) []Step {
 	return []Step{step(Do, "%s", hint)}
 }
 
-func (f *Facts) lacksIndexOn(t *tableFacts, key []string) bool {
+func lacksIndexOn(t *tableFacts, key []string) bool {
 	return t.exists && !slices.ContainsFunc(key, t.indexes.Find)
 }

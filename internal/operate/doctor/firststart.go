@@ -4,7 +4,10 @@ import (
 	"context"
 	"strings"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
+	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
 	"github.com/tidegate-cdc/tidegate/internal/operate/firststart"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
@@ -20,7 +23,7 @@ func checkFirstStart(_ context.Context, f *Facts) []Finding {
 }
 
 func firstStartOf(ctx context.Context, f *Facts, i int, o *source.Outbox) []Finding {
-	p, err := f.plan(ctx, o.Table.Name)
+	p, err := planFirstStart(ctx, f.sql, f.config, f.tables, o.Table.Name)
 	if err != nil {
 		return one(couldNotSample("what the first start does with its rows", err))
 	}
@@ -70,14 +73,14 @@ func (f *Facts) isBeforeFirstStart(ctx context.Context) bool {
 	return never || err != nil // other checks report what NATS refuses
 }
 
-// plan counts the rows of an outbox. It returns nil for one that cannot be read, which other checks report.
-func (f *Facts) plan(ctx context.Context, name string) (*firststart.Plan, error) {
-	t := f.tables[name]
+// planFirstStart counts the rows of an outbox. It returns nil for one that cannot be read, which other checks report.
+func planFirstStart(ctx context.Context, sql *pgx.Conn, cfg *config.Config, tables map[string]*tableFacts, name string) (*firststart.Plan, error) {
+	t := tables[name]
 	if !t.readable() || t.outbox == nil {
 		return nil, nil
 	}
-	skipsRows := !f.polls() && f.config.Slot.Snapshot == "skip"
-	return firststart.Read(ctx, f.sql, t.outbox, skipsRows)
+	skipsRows := !cfg.Polls() && cfg.Slot.Snapshot == "skip"
+	return firststart.Read(ctx, sql, t.outbox, skipsRows)
 }
 
 // checkTimeZone warns if the application may write times in another zone than they are read in.

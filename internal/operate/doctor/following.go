@@ -14,7 +14,7 @@ import (
 func checkFollowing(ctx context.Context, f *Facts) []Finding {
 	all := f.following(ctx)
 	for _, table := range f.slot.FeatureTables {
-		all = append(all, f.breaksOn18(ctx, table, f.slot.Features)...)
+		all = append(all, breaksOn18(ctx, f.sql, f.server, table, f.slot.Features)...)
 	}
 	return all
 }
@@ -43,7 +43,7 @@ func (f *Facts) following(ctx context.Context) []Finding {
 
 	p, err := readPublication(ctx, f.sql, name)
 	absent := err == nil && !p.exists
-	runMayCreate := f.server.Slot == nil && f.whyCannotPublish(f.slot.FeatureTables) == ""
+	runMayCreate := f.server.Slot == nil && whyCannotPublish(f.config, f.database, f.tables, f.slot.FeatureTables) == ""
 	if absent && runMayCreate {
 		return one(ok("publication %s does not exist yet: tidegate run creates it, before the slot", name))
 	}

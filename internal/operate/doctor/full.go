@@ -10,6 +10,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/condition"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/text/units"
+	"github.com/tidegate-cdc/tidegate/publish"
 )
 
 // fullStorage reports storage that is full, or nearly so. A client cannot read the server's own limit. Its monitoring port shows it, and
@@ -27,10 +28,10 @@ func (f *Facts) fullStorage(ctx context.Context) (all []Finding) {
 			"raise the account's storage, or set or lower the max_age of its streams")...)
 	}
 
-	server, _ := f.askMonitor(ctx) // checkPubAck reports the error
+	server, _ := askMonitor(ctx, f.options.Monitor) // checkPubAck reports the error
 	all = append(all, storageFindings("the server's", server.Storage, server.Config.MaxStorage,
 		"raise max_file_store, or set or lower the max_age of the server's streams")...)
-	all = append(all, f.reservedStorage(server)...)
+	all = append(all, reservedStorage(f.nats, f.stores, server)...)
 
 	running, err := bridgestatus.Ask(ctx, f.config.HTTP.Listen)
 	if err != nil || running.Bridge.Source != f.config.Source.Name {
@@ -58,9 +59,9 @@ func storageFindings(whose string, used, limit int64, fix string) []Finding {
 
 // reservedStorage reports a server that cannot create the missing streams and buckets, because other streams have reserved its storage.
 // One without a size counts as one byte. server is zero if the monitoring port was not read, which gives no finding.
-func (f *Facts) reservedStorage(server monitored) []Finding {
+func reservedStorage(conn *publish.Conn, stores []store, server monitored) []Finding {
 	var needed int64
-	for _, s := range f.stores {
+	for _, s := range stores {
 		if s.info == nil {
 			needed += max(s.size, 1)
 		}
@@ -72,7 +73,7 @@ func (f *Facts) reservedStorage(server monitored) []Finding {
 	}
 
 	level := Fail
-	if !f.natsIsStandalone() { // another server may have room
+	if !natsIsStandalone(conn) { // another server may have room
 		level = Warn
 	}
 	seen := fmt.Sprintf("the server has no room for the new streams and buckets: the max_bytes of others have reserved %s of %s",

@@ -8,6 +8,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -20,7 +21,7 @@ func (f *Facts) replaceSlot() []Step {
 		return f.keepPatroniSlot()
 	}
 	if f.checkpoint == nil {
-		return append(f.leaveSlot(), f.copyOlder()...)
+		return append(f.leaveSlot(), copyOlder(f.outboxes, f.tables)...)
 	}
 	return f.recover()
 }
@@ -37,13 +38,13 @@ func (f *Facts) leaveSlot() []Step {
 	case f.checkpointErr != nil:
 		return []Step{step(Do, "first make the checkpoint readable (nats-checkpoint): it shows whether slot %s is this source's", f.slot.Slot)}
 	}
-	return append(f.otherSlot(), step(Do, "find out who uses slot %s: no checkpoint of source %s names it, and it retains WAL until it is read or dropped",
+	return append(otherSlot(f.slot.Slot, f.server, f.database), step(Do, "find out who uses slot %s: no checkpoint of source %s names it, and it retains WAL until it is read or dropped",
 		f.slot.Slot, f.config.Source.Name))
 }
 
 // keepsRows reports whether committed rows stay in the outboxes, so that they can be read from there.
-func (f *Facts) keepsRows() bool {
-	return !slices.ContainsFunc(f.config.Outboxes, func(o config.Outbox) bool { return o.Rows == "deleted" })
+func keepsRows(cfg *config.Config) bool {
+	return !slices.ContainsFunc(cfg.Outboxes, func(o config.Outbox) bool { return o.Rows == "deleted" })
 }
 
 // publishOlder returns the steps with which a first start publishes the rows that already exist. If the slot exists
@@ -54,25 +55,25 @@ func (f *Facts) publishOlder() []Step {
 		return f.keepPatroniSlot()
 	}
 
-	mayUseAnotherSlot := f.config.Slot.Create && f.keepsRows()
+	mayUseAnotherSlot := f.config.Slot.Create && keepsRows(f.config)
 	if f.server.Slot == nil || mayUseAnotherSlot {
-		return append(f.leaveSlot(), f.copyOlder()...)
+		return append(f.leaveSlot(), copyOlder(f.outboxes, f.tables)...)
 	}
 
-	if !f.keepsRows() {
+	if !keepsRows(f.config) {
 		return []Step{step(Config, "slot.snapshot: skip")}
 	}
-	return append(f.orderRows(), step(Config, "slot.snapshot: skip"), step(Command, "tidegate verify --repair --all"))
+	return append(orderRows(f.outboxes, f.tables), step(Config, "slot.snapshot: skip"), step(Command, "tidegate verify --repair --all"))
 }
 
-func (f *Facts) copyOlder() []Step {
-	return append(f.orderRows(), step(Config, "slot.snapshot: publish"))
+func copyOlder(outboxes []*source.Outbox, tables map[string]*tableFacts) []Step {
+	return append(orderRows(outboxes, tables), step(Config, "slot.snapshot: publish"))
 }
 
 // orderRows returns the steps that give an order column to each outbox without one, so that rows can be read from it in order.
-func (f *Facts) orderRows() (fix []Step) {
-	for i, o := range f.outboxes {
-		fix = append(fix, f.tables[o.Table.Name].defineOrder(i)...)
+func orderRows(outboxes []*source.Outbox, tables map[string]*tableFacts) (fix []Step) {
+	for i, o := range outboxes {
+		fix = append(fix, tables[o.Table.Name].defineOrder(i)...)
 	}
 	return fix
 }

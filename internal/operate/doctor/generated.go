@@ -5,16 +5,18 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
-// generated returns a finding for each mapped column of outbox i that the slot does not send because it is generated.
-func (f *Facts) generated(ctx context.Context, i int, t *event.Table) (all []Finding) {
-	if f.polls() {
+// generatedColumns returns a finding for each mapped column of outbox i that the slot does not send because it is generated.
+func generatedColumns(ctx context.Context, sql *pgx.Conn, polls bool, pubName string, i int, t *event.Table) (all []Finding) {
+	if polls {
 		return nil
 	}
-	unsent, err := source.UnsentColumns(ctx, f.sql, f.slot.Publication, t)
+	unsent, err := source.UnsentColumns(ctx, sql, pubName, t)
 	if err != nil {
 		return one(couldNotCheck("the generated columns", err).of(t.Name))
 	}

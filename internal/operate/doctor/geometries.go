@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/geo/lookup"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
@@ -23,13 +24,13 @@ const (
 )
 
 // withRealGeometries returns the finding for a table, and a warning if many of its geometries are unusable. The warning replaces an ok.
-func (f *Facts) withRealGeometries(ctx context.Context, o *source.Outbox, table Finding) []Finding {
+func withRealGeometries(ctx context.Context, sql *pgx.Conn, cfg *config.Config, tables map[string]*tableFacts, o *source.Outbox, table Finding) []Finding {
 	passed := table.Level == OK || table.Level == Warn
 	if !passed || o.Features == nil || len(o.Features.ID) == 0 {
 		return one(table)
 	}
 
-	warning, many := f.unusableGeometries(ctx, o)
+	warning, many := unusableGeometries(ctx, sql, cfg, tables, o)
 	switch {
 	case !many:
 		return one(table)
@@ -41,16 +42,16 @@ func (f *Facts) withRealGeometries(ctx context.Context, o *source.Outbox, table 
 
 // unusableGeometries judges the features with the highest keys, and those with the lowest. It finds nothing in a table that it cannot read,
 // because other findings say whether the bridge can.
-func (f *Facts) unusableGeometries(ctx context.Context, o *source.Outbox) (Finding, bool) {
+func unusableGeometries(ctx context.Context, sql *pgx.Conn, cfg *config.Config, tables map[string]*tableFacts, o *source.Outbox) (Finding, bool) {
 	trial, cancel := context.WithTimeout(ctx, gatherTimeout)
 	defer cancel()
 
 	for _, direction := range []string{" DESC", " ASC"} {
-		ids, err := f.sampleFeatures(ctx, o, direction)
+		ids, err := sampleFeatures(ctx, sql, tables, o, direction)
 		if err != nil {
 			break
 		}
-		sample, err := source.LookUpSample(trial, f.config, o.Features, ids)
+		sample, err := source.LookUpSample(trial, cfg, o.Features, ids)
 		if err != nil {
 			break
 		}
@@ -80,7 +81,7 @@ func judgeGeometries(o *source.Outbox, sample []*lookup.Row) (Finding, bool) {
 }
 
 // sampleFeatures returns the ids of some published features that have a geometry, from one end of the key's order.
-func (f *Facts) sampleFeatures(ctx context.Context, o *source.Outbox, direction string) (ids []string, err error) {
+func sampleFeatures(ctx context.Context, sql *pgx.Conn, tables map[string]*tableFacts, o *source.Outbox, direction string) (ids []string, err error) {
 	var texts, order []string
 	for _, column := range o.Features.ID {
 		texts = append(texts, outboxsql.Column(column)+"::text")
@@ -95,12 +96,12 @@ func (f *Facts) sampleFeatures(ctx context.Context, o *source.Outbox, direction 
 		wanted = outboxsql.And(wanted, catalog.Selected(o.Shape))
 	}
 	searched := "SELECT " + id + " AS id, " + wanted + " AS wanted FROM " + pgquote.Table(o.Features.Table) + " AS t"
-	if t := f.tables[o.Features.Table]; t == nil || !t.exists || hasUsualOrder(t.indexes, o.Features.ID[0]) { // otherwise the whole table would be sorted
+	if t := tables[o.Features.Table]; t == nil || !t.exists || hasUsualOrder(t.indexes, o.Features.ID[0]) { // otherwise the whole table would be sorted
 		searched += " ORDER BY " + strings.Join(order, ", ")
 	}
 	query := "SELECT id FROM (" + searched + " LIMIT $1) AS searched WHERE wanted AND id IS NOT NULL LIMIT $2"
 
-	err = outboxsql.Reading(ctx, f.sql, func(tx pgx.Tx) error {
+	err = outboxsql.Reading(ctx, sql, func(tx pgx.Tx) error {
 		rows, _ := tx.Query(ctx, query, searchedFeatures, sampledFeatures) // CollectRows returns the error
 		ids, err = pgx.CollectRows(rows, pgx.RowTo[string])
 		return err

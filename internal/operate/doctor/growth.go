@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -55,7 +56,7 @@ func growthOf(ctx context.Context, f *Facts, _ int, o *source.Outbox) []Finding 
 	if err != nil {
 		return one(couldNotCheck("the table's statistics", err))
 	}
-	return append(one(f.growthFinding(o, t.outbox, g)), f.retention(ctx, o, t)...)
+	return append(one(growthFinding(f.config, o, t.outbox, g)), f.retention(ctx, o, t)...)
 }
 
 // readGrowth sums the statistics of a table. Of its partitions, it follows only those that stay: the default one, and those by hash.
@@ -87,9 +88,9 @@ func readGrowth(ctx context.Context, sql *pgx.Conn, t *outboxsql.Table) (g growt
 }
 
 // leastKeep returns the shortest retention.keep to advise: a day more than the max_age of any stream, and than cleanedWithin.
-func (f *Facts) leastKeep() time.Duration {
+func leastKeep(cfg *config.Config) time.Duration {
 	least := cleanedWithin + day
-	for _, s := range f.config.Streams {
+	for _, s := range cfg.Streams {
 		least = max(least, s.MaxAge+day)
 	}
 	return least
@@ -97,9 +98,9 @@ func (f *Facts) leastKeep() time.Duration {
 
 // growthFinding warns if the statistics show that the outbox only grows. In doubt the finding is ok, but an outbox without created_at is judged
 // without the age of its rows.
-func (f *Facts) growthFinding(o *source.Outbox, t *outboxsql.Table, g growth) Finding {
-	keep := f.config.Retention.Keep
-	least := f.leastKeep()
+func growthFinding(cfg *config.Config, o *source.Outbox, t *outboxsql.Table, g growth) Finding {
+	keep := cfg.Retention.Keep
+	least := leastKeep(cfg)
 	size := fmt.Sprintf("about %s (%s)", units.Rows(int64(g.rows)), units.Size(g.bytes))
 	if g.leftOut {
 		size += " outside partitions that can be dropped"

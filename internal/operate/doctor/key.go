@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
@@ -13,13 +15,13 @@ import (
 func checkKeys(ctx context.Context, f *Facts) (all []Finding) {
 	for _, o := range f.outboxes {
 		if t := f.tables[o.Table.Name]; t != nil && t.exists {
-			all = append(all, f.primaryKey(ctx, t).of(o.Table.Name))
+			all = append(all, primaryKeyFinding(ctx, f.sql, t).of(o.Table.Name))
 		}
 	}
 	return all
 }
 
-func (f *Facts) primaryKey(ctx context.Context, t *tableFacts) Finding {
+func primaryKeyFinding(ctx context.Context, sql *pgx.Conn, t *tableFacts) Finding {
 	const seen = "it has no primary key, so an id can be used twice"
 	switch {
 	case t.primaryKey:
@@ -29,13 +31,13 @@ func (f *Facts) primaryKey(ctx context.Context, t *tableFacts) Finding {
 	case t.mapped():
 		return found(Warn, seen, writeIDsOnce(t.outbox, ""))
 	}
-	return found(Warn, seen, f.addKey(ctx, t.outbox))
+	return found(Warn, seen, addKey(ctx, sql, t.outbox))
 }
 
 // addKey returns the statement that adds a primary key, if PostgreSQL takes it and only a repeated id can break it.
 // The key of a partitioned table must contain the columns that it is partitioned by, and makes them NOT NULL.
-func (f *Facts) addKey(ctx context.Context, t *outboxsql.Table) Step {
-	p, err := f.readPartitioning(ctx, t)
+func addKey(ctx context.Context, sql *pgx.Conn, t *outboxsql.Table) Step {
+	p, err := readPartitioning(ctx, sql, t)
 	if err != nil {
 		return writeIDsOnce(t, "")
 	}
@@ -74,7 +76,7 @@ type partitioning struct {
 	hasForeignPart, hasKeyedPart bool
 }
 
-func (f *Facts) readPartitioning(ctx context.Context, t *outboxsql.Table) (p partitioning, err error) {
+func readPartitioning(ctx context.Context, sql *pgx.Conn, t *outboxsql.Table) (p partitioning, err error) {
 	query := `SELECT coalesce(array_agg(DISTINCT a.attname::text) FILTER (WHERE a.attname IS NOT NULL), '{}'),
 			bool_or(p.partexprs IS NOT NULL), bool_or(part.relkind = 'f'),
 			bool_or(EXISTS (SELECT FROM pg_index WHERE indrelid = part.oid AND indisprimary))
@@ -84,6 +86,6 @@ func (f *Facts) readPartitioning(ctx context.Context, t *outboxsql.Table) (p par
 		LEFT JOIN pg_attribute a ON a.attrelid = p.partrelid AND a.attnum = ANY (p.partattrs)
 		WHERE n.nspname = $1 AND c.relname = $2`
 	schema, name, _ := strings.Cut(t.Name, ".")
-	err = f.sql.QueryRow(ctx, query, schema, name).Scan(&p.columns, &p.byExpression, &p.hasForeignPart, &p.hasKeyedPart)
+	err = sql.QueryRow(ctx, query, schema, name).Scan(&p.columns, &p.byExpression, &p.hasForeignPart, &p.hasKeyedPart)
 	return p, err
 }

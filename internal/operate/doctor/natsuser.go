@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"strings"
 
+	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/operate/grants"
 	"github.com/tidegate-cdc/tidegate/internal/process/natsuser"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -27,8 +28,8 @@ func checkLogin(_ context.Context, f *Facts) []Finding {
 	unrestricted := g != nil && g.Publish.Everything && len(g.Publish.Deny) == 0
 	if l.asked && unrestricted {
 		// Default permissions would apply to this user too, so there are none.
-		all = append(all, found(Warn, fmt.Sprintf("%s may publish to every subject, and so may each user of account %s that has no permissions of its own", f.userName(), g.Account),
-			f.addUsers()...))
+		all = append(all, found(Warn, fmt.Sprintf("%s may publish to every subject, and so may each user of account %s that has no permissions of its own", userName(f.jwt, f.grants), g.Account),
+			addUsers(f.jwt)...))
 	}
 	return all
 }
@@ -64,17 +65,17 @@ func checkPermissions(ctx context.Context, f *Facts) []Finding {
 		return one(couldNotCheck("which permissions the bridge needs", err))
 	}
 	if f.grants != nil {
-		return one(f.compareGrants(need))
+		return one(compareGrants(f.config, f.jwt, f.grants, need))
 	}
 
 	for _, refused := range f.refusals.all() {
 		if strings.Contains(refused.Error(), publish.InfoSubject) {
 			continue
 		}
-		return one(found(Fail, oneLine(refused), f.permit(need)...))
+		return one(found(Fail, oneLine(refused), permit(f.config, f.jwt, need)...))
 	}
-	if why := f.refusalOfBridge(ctx); why != "" {
-		return one(found(Fail, "the bridge reports: "+why, f.permit(need)...))
+	if why := refusalOfBridge(ctx, f.config); why != "" {
+		return one(found(Fail, "the bridge reports: "+why, permit(f.config, f.jwt, need)...))
 	}
 	return one(couldNotCheck("whether the user may publish: nats-server before 2.10 does not report permissions, "+
 		"and later versions only to users that may request them", nil,
@@ -84,32 +85,32 @@ func checkPermissions(ctx context.Context, f *Facts) []Finding {
 // asBridge is the fix for a check that only the bridge's user may make.
 func asBridge() Step { return step(Do, "%s, and run tidegate doctor", natsuser.NeedsBridge) }
 
-func (f *Facts) compareGrants(need *grants.Permissions) Finding {
+func compareGrants(cfg *config.Config, jwt *natsuser.JWT, granted *publish.Grants, need *grants.Permissions) Finding {
 	var missing []string
 	for _, s := range need.Publish {
-		if !s.IsOptional() && !f.grants.Publish.Allows(s.Name) {
+		if !s.IsOptional() && !granted.Publish.Allows(s.Name) {
 			missing = append(missing, fmt.Sprintf("publish %s (%s)", s.Name, s.For))
 		}
 	}
 	for _, s := range need.Subscribe {
-		if !f.grants.Subscribe.Allows(s.Name) {
+		if !granted.Subscribe.Allows(s.Name) {
 			missing = append(missing, fmt.Sprintf("subscribe %s (%s)", s.Name, s.For))
 		}
 	}
 
 	if len(missing) > 0 {
-		return found(Fail, fmt.Sprintf("%s may not %s", f.userName(), strings.Join(missing, "; ")), f.permit(need)...)
+		return found(Fail, fmt.Sprintf("%s may not %s", userName(jwt, granted), strings.Join(missing, "; ")), permit(cfg, jwt, need)...)
 	}
-	return ok("%s of account %s has all required permissions", f.userName(), f.grants.Account)
+	return ok("%s of account %s has all required permissions", userName(jwt, granted), granted.Account)
 }
 
 // userName returns the user that the bridge has logged in as. It has no name without a login, or with a token.
-func (f *Facts) userName() string {
+func userName(jwt *natsuser.JWT, grants *publish.Grants) string {
 	switch {
-	case f.jwt != nil: // the server reports its public key
-		return "user " + f.jwt.Name
-	case f.grants.User == "":
+	case jwt != nil: // the server reports its public key
+		return "user " + jwt.Name
+	case grants.User == "":
 		return "the default user"
 	}
-	return "user " + f.grants.User
+	return "user " + grants.User
 }

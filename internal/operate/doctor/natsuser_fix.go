@@ -5,7 +5,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/operate/grants"
+	"github.com/tidegate-cdc/tidegate/internal/process/natsuser"
 	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
 	"github.com/tidegate-cdc/tidegate/internal/text/wildcard"
 )
@@ -16,36 +18,36 @@ import (
 const denyOthers = "to keep other users from publishing to new subjects, also"
 
 // permit returns the steps that give the user the bridge's permissions.
-func (f *Facts) permit(need *grants.Permissions) []Step {
+func permit(cfg *config.Config, jwt *natsuser.JWT, need *grants.Permissions) []Step {
 	switch {
-	case f.jwt == nil:
+	case jwt == nil:
 		first, rest, _ := strings.Cut(need.Block(""), "\n")
 		return []Step{
 			step(NATSConf, "%s\n  # Only for the bridge's user, because these let a user publish events.\n%s", first, rest),
 			step(Do, "%s take default_permissions from tidegate init --nats", denyOthers),
 		}
-	case f.jwt.Scope != "":
-		return f.permitScope()
+	case jwt.Scope != "":
+		return permitScope(jwt)
 	}
-	return f.permitJWT(need)
+	return permitJWT(cfg, jwt, need)
 }
 
 // permitScope prints no command to copy, because the key may also sign an operator or a consumer.
-func (f *Facts) permitScope() []Step {
+func permitScope(jwt *natsuser.JWT) []Step {
 	return []Step{
 		step(Do, "the user has the permissions of the scoped signing key %s. If that key signs other users too, give the bridge's user a key of its own, "+
-			"because its permissions let a user publish events", f.jwt.Scope),
+			"because its permissions let a user publish events", jwt.Scope),
 		step(Do, "add the bridge's lists in tidegate init --nats --format nsc to its key, with nsc edit signing-key and then nsc push, or at your provider"),
 	}
 }
 
 // permitJWT cures the bridge without a push: the permissions are in the user's JWT, which only the .creds file holds.
-func (f *Facts) permitJWT(need *grants.Permissions) []Step {
-	user := "--account " + f.jwt.Account + " --name " + shquote.Word(f.jwt.Name)
-	file := cmp.Or(f.config.NATS.CredsFile, f.jwt.Name+".creds")
+func permitJWT(cfg *config.Config, jwt *natsuser.JWT, need *grants.Permissions) []Step {
+	user := "--account " + jwt.Account + " --name " + shquote.Word(jwt.Name)
+	file := cmp.Or(cfg.NATS.CredsFile, jwt.Name+".creds")
 
-	fix := []Step{step(Do, "only if %s is the bridge's user, run these commands, because they let it publish events", f.jwt.Name)}
-	if denied := slices.Concat(inTheWay(f.jwt.DeniedPublish, need.Publish), inTheWay(f.jwt.DeniedSubscribe, need.Subscribe)); len(denied) > 0 {
+	fix := []Step{step(Do, "only if %s is the bridge's user, run these commands, because they let it publish events", jwt.Name)}
+	if denied := slices.Concat(inTheWay(jwt.DeniedPublish, need.Publish), inTheWay(jwt.DeniedSubscribe, need.Subscribe)); len(denied) > 0 {
 		fix = append(fix, step(NATS, "nsc edit user %s --rm %s", user, grants.NSCList(denied))) // on its own, or it would undo what is allowed with it
 	}
 	return append(fix,
@@ -69,8 +71,8 @@ func inTheWay(denied []string, need []grants.Subject) (list []string) {
 }
 
 // addUsers returns the steps that set up tidegate's users, and restrict all others.
-func (f *Facts) addUsers() []Step {
-	if f.jwt == nil {
+func addUsers(jwt *natsuser.JWT) []Step {
+	if jwt == nil {
 		return []Step{step(Command, "tidegate init --nats")}
 	}
 	return []Step{
@@ -80,13 +82,13 @@ func (f *Facts) addUsers() []Step {
 }
 
 // enableJetStream returns the steps that give the user's account JetStream.
-func (f *Facts) enableJetStream() []Step {
-	if f.jwt == nil {
+func enableJetStream(jwt *natsuser.JWT) []Step {
+	if jwt == nil {
 		return []Step{step(NATSConf, "jetstream: enabled")}
 	}
 	return []Step{
-		step(NATS, "nsc edit account --name %s --js-disk-storage=-1", f.jwt.Account),
-		step(NATS, "nsc push --account %s", f.jwt.Account),
+		step(NATS, "nsc edit account --name %s --js-disk-storage=-1", jwt.Account),
+		step(NATS, "nsc push --account %s", jwt.Account),
 		step(Do, "if the account has --disallow-bearer or --wildcard-exports=false, repeat that flag in the first command: nsc resets it otherwise"),
 	}
 }

@@ -50,7 +50,7 @@ func (f *Facts) eachOutbox(check outboxCheck) []Finding {
 	working.Wait()
 
 	for i := range todo {
-		findings[i] = one(f.notReached().of(f.outboxes[i].Table.Name))
+		findings[i] = one(notReached(f.sqlErr).of(f.outboxes[i].Table.Name))
 	}
 	return slices.Concat(findings...)
 }
@@ -75,8 +75,8 @@ func (f *Facts) checkOutbox(check outboxCheck, i int) []Finding {
 }
 
 // notReached returns the finding for an outbox that eachOutbox has left out.
-func (f *Facts) notReached() Finding {
-	if f.sqlErr != nil && !isTimeout(f.sqlErr) {
+func notReached(sqlErr error) Finding {
+	if sqlErr != nil && !isTimeout(sqlErr) {
 		return notChecked(connected().what)
 	}
 	return timedOut("the remaining outboxes, because a server has stopped answering")

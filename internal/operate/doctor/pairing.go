@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/operate/evidence"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
@@ -24,14 +26,14 @@ func pairingOf(ctx context.Context, f *Facts, i int, o *source.Outbox) []Finding
 	schema, _, _ := strings.Cut(o.Table.Name, ".")
 	_, name, _ := strings.Cut(paired, ".")
 	own := schema + "." + name
-	if own == paired || !f.hasColumn(ctx, own, o.Config.Feature.Geometry) {
+	if own == paired || !hasColumn(ctx, f.sql, own, o.Config.Feature.Geometry) {
 		return nil
 	}
 
 	seen := "its geometries come from " + paired + ", although its own schema has " + own
 	level := Warn
 	fix := []Step{step(Do, "unless %s has its features, set outboxes[%d].feature.table to %s, and run the SQL of tidegate init --sql again", paired, i, own)}
-	switch c, err := f.comparePairing(ctx, o, own); {
+	switch c, err := comparePairing(ctx, f.sql, f.tables, o, own); {
 	case 2*c.against > c.features:
 		level = Fail
 		seen += fmt.Sprintf("; %d of the %d features of its newest events do not fit %s", c.against, c.features, paired)
@@ -62,9 +64,9 @@ type pairing struct {
 }
 
 // comparePairing looks for the features of the newest events in the configured table, and in own.
-func (f *Facts) comparePairing(ctx context.Context, o *source.Outbox, own string) (p pairing, err error) {
-	outbox := f.tables[o.Table.Name].outbox
-	table, err := evidence.Of(ctx, f.sql, outbox)
+func comparePairing(ctx context.Context, sql *pgx.Conn, tables map[string]*tableFacts, o *source.Outbox, own string) (p pairing, err error) {
+	outbox := tables[o.Table.Name].outbox
+	table, err := evidence.Of(ctx, sql, outbox)
 	if err != nil {
 		return p, err
 	}
@@ -95,7 +97,7 @@ func (f *Facts) comparePairing(ctx context.Context, o *source.Outbox, own string
 }
 
 // hasColumn reports whether a table exists, and has a column.
-func (f *Facts) hasColumn(ctx context.Context, table, name string) bool {
-	columns, _ := outboxsql.Columns(ctx, f.sql, table) // a missing table has none
+func hasColumn(ctx context.Context, sql *pgx.Conn, table, name string) bool {
+	columns, _ := outboxsql.Columns(ctx, sql, table) // a missing table has none
 	return slices.ContainsFunc(columns, func(c event.Column) bool { return c.Name == name })
 }

@@ -39,7 +39,7 @@ func (f *Facts) previousPlace(ctx context.Context, i int, o *source.Outbox, capt
 	canSay := ok("its events can say where a feature was")
 
 	oldRowInWAL := features != nil && features.identity == "f"
-	if f.canTakePlaceFromWAL(i, captured) && oldRowInWAL {
+	if canTakePlaceFromWAL(f.config, i, captured) && oldRowInWAL {
 		return canSay
 	}
 
@@ -49,7 +49,7 @@ func (f *Facts) previousPlace(ctx context.Context, i int, o *source.Outbox, capt
 		return ok("its column previous_place is not used")
 	case !hasPlace && t.outbox.Binding.Field("previous_routing_key").Column == "":
 		cause := "no column says where a feature was"
-		if f.canTakePlaceFromWAL(i, captured) {
+		if canTakePlaceFromWAL(f.config, i, captured) {
 			cause = "the WAL does not say where a feature was"
 		}
 		return found(Warn, cause+", so one that moves or is deleted sends no message to its old area", f.fixPlace(ctx, i, o, captured)...)

@@ -20,13 +20,13 @@ const placeGuide = "docs/maps.md#where-a-feature-was-before"
 
 // canTakePlaceFromWAL reports whether REPLICA IDENTITY FULL is all that outbox i needs to say where a feature was.
 // Capture triggers also write events for a TRUNCATE, whose rows are not in the WAL.
-func (f *Facts) canTakePlaceFromWAL(i int, captured bool) bool {
-	return f.config.Outboxes[i].Geometry == "wal" && !captured
+func canTakePlaceFromWAL(cfg *config.Config, i int, captured bool) bool {
+	return cfg.Outboxes[i].Geometry == "wal" && !captured
 }
 
 // fixPlace returns the steps after which the events of outbox i say where a feature was.
 func (f *Facts) fixPlace(ctx context.Context, i int, o *source.Outbox, captured bool) (fix []Step) {
-	if f.canTakePlaceFromWAL(i, captured) {
+	if canTakePlaceFromWAL(f.config, i, captured) {
 		return []Step{step(Do, "run this for the table and for each partition. Every update then writes the old row to the WAL too (%s). %s", placeGuide, sqlcaution.FullBlocksUpdates).
 			withSQL(fullIdentitySQL(o.Features.Table))}
 	}
@@ -46,7 +46,7 @@ func (f *Facts) fixPlace(ctx context.Context, i int, o *source.Outbox, captured 
 		withSQL(placeSQL(f.config.Outboxes[i].Feature, o.Features.Point == geometry.Centroid))
 
 	// The bridge may compute a cell from another point than the application, so only the application knows the previous one.
-	if !hasPlace && !t.has("previous_routing_key") && f.writesCells(ctx, t) {
+	if !hasPlace && !t.has("previous_routing_key") && writesCells(ctx, f.sql, t) {
 		fix = []Step{
 			step(Do, "add this column, and let the application write to it the routing_key that the feature had before the event (%s)", placeGuide),
 			step(SQL, "%s ADD previous_routing_key text", alter),
@@ -64,13 +64,13 @@ func (f *Facts) fixPlace(ctx context.Context, i int, o *source.Outbox, captured 
 
 // writesCells reports whether the application writes H3 cells to an outbox's routing_key. If no row shows a key, a column that is NOT NULL
 // counts.
-func (f *Facts) writesCells(ctx context.Context, t *tableFacts) bool {
+func writesCells(ctx context.Context, sql *pgx.Conn, t *tableFacts) bool {
 	name := t.outbox.Binding.Field("routing_key").Column
 	if !t.has(name) {
 		return false
 	}
 	if t.readable() {
-		if key, err := recentValue(ctx, f.sql, t.outbox, name); err == nil {
+		if key, err := recentValue(ctx, sql, t.outbox, name); err == nil {
 			_, isCell := geometry.ParseCell([]byte(key))
 			return isCell
 		}

@@ -14,11 +14,12 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
+	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 // checkPolling reports the reasons for which run would refuse to poll an outbox, with run's own code, and slots that may publish it too.
 func checkPolling(ctx context.Context, f *Facts) []Finding {
-	publications, err := f.readableBySlots(ctx)
+	publications, err := readableBySlots(ctx, f.sql, f.server, f.database)
 	all := f.eachOutbox(unlessLocked(func(ctx context.Context, f *Facts, i int, o *source.Outbox) []Finding {
 		return f.polling(ctx, i, o, publications[o.Table.Name])
 	}))
@@ -59,9 +60,9 @@ func (f *Facts) polling(ctx context.Context, i int, o *source.Outbox, publicatio
 		all = append(f.lostMarks(ctx, described), all...) // first, because it explains the missing privilege and index
 	}
 	if Failed(all) == 0 {
-		all = append(all, f.foreignTables(ctx, described)...)
+		all = append(all, foreignTables(ctx, f.sql, described)...)
 	}
-	all = append(all, f.publishedToo(publications)...)
+	all = append(all, publishedToo(f.server, f.database, publications)...)
 	if len(all) > 0 {
 		return all
 	}
@@ -139,8 +140,8 @@ func (f *Facts) lostMarks(ctx context.Context, t *outboxsql.Table) []Finding {
 }
 
 // foreignTables returns a finding if the outbox has a foreign table that reads a table with partitions, or may do so.
-func (f *Facts) foreignTables(ctx context.Context, t *outboxsql.Table) []Finding {
-	names, problem, err := polled.ExamineForeign(ctx, f.sql, t)
+func foreignTables(ctx context.Context, sql *pgx.Conn, t *outboxsql.Table) []Finding {
+	names, problem, err := polled.ExamineForeign(ctx, sql, t)
 	switch {
 	case err != nil:
 		return one(couldNotCheck("whether a foreign table of it reads a table with partitions", err))
@@ -156,8 +157,8 @@ func (f *Facts) foreignTables(ctx context.Context, t *outboxsql.Table) []Finding
 }
 
 // readableBySlots returns the publications of each table, if the database has a slot. Which publication a slot's reader uses cannot be seen.
-func (f *Facts) readableBySlots(ctx context.Context) (map[string][]string, error) {
-	if len(f.pluginSlots()) == 0 {
+func readableBySlots(ctx context.Context, sql *pgx.Conn, server *slot.Server, db database) (map[string][]string, error) {
+	if len(pluginSlots(server, db)) == 0 {
 		return nil, nil
 	}
 
@@ -165,7 +166,7 @@ func (f *Facts) readableBySlots(ctx context.Context) (map[string][]string, error
 		WHERE c.oid = t.id AND n.oid = c.relnamespace ORDER BY 2`
 	all := map[string][]string{}
 	var table, publication string
-	rows, _ := f.sql.Query(ctx, query) // ForEachRow returns its error
+	rows, _ := sql.Query(ctx, query) // ForEachRow returns its error
 	_, err := pgx.ForEachRow(rows, []any{&table, &publication}, func() error {
 		all[table] = append(all[table], publication)
 		return nil
@@ -174,12 +175,12 @@ func (f *Facts) readableBySlots(ctx context.Context) (map[string][]string, error
 }
 
 // publishedToo returns a finding if a slot may send an outbox's rows to another program through some publications.
-func (f *Facts) publishedToo(publications []string) []Finding {
+func publishedToo(server *slot.Server, db database, publications []string) []Finding {
 	if len(publications) == 0 {
 		return nil
 	}
 
-	finding := found(Warn, fmt.Sprintf("publication %s contains it, and slot %s exists", strings.Join(publications, ", "), strings.Join(f.pluginSlots(), ", ")),
+	finding := found(Warn, fmt.Sprintf("publication %s contains it, and slot %s exists", strings.Join(publications, ", "), strings.Join(pluginSlots(server, db), ", ")),
 		step(Do, "if another tidegate reads that slot, stop one of the two; if polling stays, drop the slot. Another program's slot does no harm"))
 	finding.Why = "if a slot and polling publish the same outbox to one stream, each row is stored twice"
 	return one(finding)

@@ -14,7 +14,9 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/fitness"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/process/natstier"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
+	"github.com/tidegate-cdc/tidegate/publish"
 )
 
 func checkStorage(_ context.Context, f *Facts) []Finding {
@@ -22,22 +24,22 @@ func checkStorage(_ context.Context, f *Facts) []Finding {
 		c := s.info.Config
 		if c.Storage == jetstream.MemoryStorage {
 			return found(Warn, fmt.Sprintf("memory, %s: acknowledged messages are lost if every server that holds one is down at the same time", copies(c.Replicas)),
-				f.replace(s)...)
+				replaceStream(f.config, f.source, f.outboxes, s)...)
 		}
 		return ok("file")
 	})
 }
 
-// replace returns the steps for moving to a new stream with file storage. The storage of an existing stream cannot be changed.
-func (f *Facts) replace(s *stream) []Step {
+// replaceStream returns the steps for moving to a new stream with file storage. The storage of an existing stream cannot be changed.
+func replaceStream(cfg *config.Config, src *source.Source, outboxes []*source.Outbox, s *stream) []Step {
 	other := s.name + "_FILE"
 	steps := []Step{
 		step(Do, "stop the bridge, and let consumers read the stream to its end"),
 		step(Do, "find out who else publishes to %s, and move them too. Then free its subjects with nats stream edit %s --subjects=%s",
 			s.name, shquote.Word(s.name), shquote.Quoted("retired."+s.name)),
-		step(Config, "streams[%d].name: %s", f.streamAt(s.name), config.InlineYAML(other)),
+		step(Config, "streams[%d].name: %s", streamAt(cfg, s.name), config.InlineYAML(other)),
 	}
-	return append(steps, f.moveTo(s.name, other)...)
+	return append(steps, moveTo(src, outboxes, s.name, other)...)
 }
 
 func copies(n int) string {
@@ -50,22 +52,22 @@ func copies(n int) string {
 func checkReplicas(ctx context.Context, f *Facts) []Finding {
 	return f.eachStream(func(s *stream) Finding {
 		have := s.info.Config.Replicas
-		want := f.config.Streams[f.streamAt(s.name)].Replicas
+		want := f.config.Streams[streamAt(f.config, s.name)].Replicas
 		isReplicated := s.review.Exists && have > 1
-		if want > 1 && !isReplicated && f.natsIsStandalone() {
-			return f.noCluster(s, want)
+		if want > 1 && !isReplicated && natsIsStandalone(f.nats) {
+			return noCluster(f.config, f.checkpoint, s, want)
 		}
 		if have < want && !natstier.Allows(f.account, want) {
 			return found(Warn, fmt.Sprintf("%s, but the configuration says %d, and %s", copies(have), want, natstier.Lacks(want)),
-				step(Config, "streams[%d].replicas: %d", f.streamAt(s.name), have))
+				step(Config, "streams[%d].replicas: %d", streamAt(f.config, s.name), have))
 		}
 		if have < want {
 			return found(Warn, fmt.Sprintf("%s, but the configuration says %d: tidegate run does not change the replicas of existing streams", copies(have), want), edit(s.name, "replicas", want))
 		}
-		if have < natstier.SafeReplicas && f.mayReplicate() {
+		if have < natstier.SafeReplicas && mayReplicate(f.nats, f.account) {
 			return f.tooFewCopies(ctx, s)
 		}
-		if want == 0 && !s.review.Exists && !f.natsIsStandalone() {
+		if want == 0 && !s.review.Exists && !natsIsStandalone(f.nats) {
 			return ok("tidegate run chooses the number: three if the servers and the account have room for them")
 		}
 
@@ -78,14 +80,14 @@ func checkReplicas(ctx context.Context, f *Facts) []Finding {
 }
 
 // natsIsStandalone reports whether the connected server runs JetStream for the streams, and is in no cluster.
-func (f *Facts) natsIsStandalone() bool { return f.nats.StandsAlone() && !f.nats.BehindLeaf() }
+func natsIsStandalone(conn *publish.Conn) bool { return conn.StandsAlone() && !conn.BehindLeaf() }
 
 // noCluster returns the finding for a stream that is configured with several replicas on a single server.
-func (f *Facts) noCluster(s *stream, replicas int) Finding {
+func noCluster(cfg *config.Config, checkpoint *publish.Checkpoint, s *stream, replicas int) Finding {
 	finding := found(Fail, fmt.Sprintf("the configuration says %d replicas, but this nats-server is in no cluster", replicas),
-		step(Config, "streams[%d].replicas: 1", f.streamAt(s.name)), aside("or make the server part of a cluster"))
+		step(Config, "streams[%d].replicas: 1", streamAt(cfg, s.name)), aside("or make the server part of a cluster"))
 	finding.Why = "a server outside a cluster refuses to create a stream with more than one replica"
-	if s.review.Exists && f.checkpoint != nil { // neither the stream nor the checkpoint's bucket has to be created
+	if s.review.Exists && checkpoint != nil { // neither the stream nor the checkpoint's bucket has to be created
 		finding.Level = Warn
 	}
 	return finding
@@ -105,11 +107,11 @@ func (s *stream) peersAway() (names []string) {
 }
 
 // mayReplicate reports whether the streams are in a cluster, and in an account that allows replicas.
-func (f *Facts) mayReplicate() bool {
-	if f.nats.StandsAlone() || f.nats.BehindLeaf() {
+func mayReplicate(conn *publish.Conn, account *jetstream.AccountInfo) bool {
+	if conn.StandsAlone() || conn.BehindLeaf() {
 		return false
 	}
-	return natstier.Allows(f.account, natstier.SafeReplicas)
+	return natstier.Allows(account, natstier.SafeReplicas)
 }
 
 // tooFewCopies returns the finding for a stream that needs every server that holds it. Two copies do too, because a write needs a majority.
@@ -119,7 +121,7 @@ func (f *Facts) tooFewCopies(ctx context.Context, s *stream) Finding {
 	if seen := fitness.JetStreamServers(ctx, f.nats, isGranted); seen < natstier.SafeReplicas {
 		fix = append(fix, step(Do, "first make sure that the cluster has three servers with JetStream; %d answered", seen))
 	}
-	fix = append(fix, step(Config, "streams[%d].replicas: %d", f.streamAt(s.name), natstier.SafeReplicas))
+	fix = append(fix, step(Config, "streams[%d].replicas: %d", streamAt(f.config, s.name), natstier.SafeReplicas))
 	for _, st := range f.stores {
 		concerned := st.name == s.name || strings.HasPrefix(st.name, "KV_")
 		if concerned && st.info != nil && st.info.Config.Replicas < natstier.SafeReplicas {
@@ -145,7 +147,7 @@ type monitored struct {
 
 // checkPubAck checks how durable a message is when it is acknowledged.
 func checkPubAck(ctx context.Context, f *Facts) []Finding {
-	seen, err := f.askMonitor(ctx)
+	seen, err := askMonitor(ctx, f.options.Monitor)
 	return f.eachStream(func(s *stream) Finding {
 		c := s.info.Config
 		switch {
@@ -178,12 +180,12 @@ var (
 )
 
 // askMonitor requests /jsz from nats-server's monitoring port, at each call. With errOldMonitor, the figures of the storage in m are still valid.
-func (f *Facts) askMonitor(ctx context.Context) (m monitored, err error) {
-	if f.options.Monitor == "" {
+func askMonitor(ctx context.Context, monitor string) (m monitored, err error) {
+	if monitor == "" {
 		return m, errNoMonitor
 	}
 
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimSuffix(f.options.Monitor, "/")+"/jsz", nil)
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimSuffix(monitor, "/")+"/jsz", nil)
 	if err != nil {
 		return m, err
 	}
@@ -194,7 +196,7 @@ func (f *Facts) askMonitor(ctx context.Context) (m monitored, err error) {
 	defer answer.Body.Close()
 
 	if answer.StatusCode != http.StatusOK {
-		return m, fmt.Errorf("%s answers %s", f.options.Monitor, answer.Status)
+		return m, fmt.Errorf("%s answers %s", monitor, answer.Status)
 	}
 	if err := json.NewDecoder(answer.Body).Decode(&m); err != nil {
 		return m, err

@@ -8,8 +8,11 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/start"
+	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
@@ -66,7 +69,7 @@ func (f *Facts) noPublication() Finding {
 		return found(Fail, fmt.Sprintf("publication %s does not exist, and slot %s cannot use one that is created after it", name, f.slot.Slot),
 			append([]Step{statement}, f.replaceSlot()...)...)
 	}
-	if why := f.whyCannotPublish(f.slot.Tables); why != "" {
+	if why := whyCannotPublish(f.config, f.database, f.tables, f.slot.Tables); why != "" {
 		return found(Fail, fmt.Sprintf("publication %s does not exist, and %s", name, why),
 			as("the owner of the tables, with CREATE on the database"), statement)
 	}
@@ -74,16 +77,15 @@ func (f *Facts) noPublication() Finding {
 }
 
 // whyCannotPublish returns why run could not create a publication of the tables, or "".
-func (f *Facts) whyCannotPublish(tables []string) string {
-	d := f.database
-	if !f.config.Slot.Create {
+func whyCannotPublish(cfg *config.Config, d database, known map[string]*tableFacts, tables []string) string {
+	if !cfg.Slot.Create {
 		return "slot.create is false"
 	}
 	if !d.create && !d.super {
 		return fmt.Sprintf("role %s has no CREATE on the database", d.role)
 	}
 	for _, name := range tables {
-		if t := f.tables[name]; t != nil && t.exists && !t.owner {
+		if t := known[name]; t != nil && t.exists && !t.owner {
 			return fmt.Sprintf("role %s does not own %s", d.role, name)
 		}
 	}
@@ -99,7 +101,7 @@ func (f *Facts) insertsFinding(ctx context.Context, table string) Finding {
 	}
 	if drift, is := errors.AsType[*slot.DriftError](err); is {
 		if drift.Excepted {
-			drift.Fix = cmp.Or(f.endExceptions(ctx), drift.Fix)
+			drift.Fix = cmp.Or(endExceptions(ctx, f.sql, f.slot), drift.Fix)
 		}
 		fix := f.sparingUpdates(ctx, table, f.driftFix("slot.publication", drift))
 		return found(Fail, fmt.Sprintf("publication %s: %s", f.slot.Publication, drift.Seen), fix...)
@@ -111,7 +113,7 @@ func (f *Facts) insertsFinding(ctx context.Context, table string) Finding {
 		return couldNotCheck("whether the publication includes the table", err)
 	}
 
-	missing, needed := f.unpublishedColumns(table)
+	missing, needed := unpublishedColumns(f.outboxes, f.publication, f.tables, table)
 	if len(missing) == 0 {
 		return ok("every insert is published")
 	}
@@ -143,23 +145,23 @@ func (f *Facts) sparingUpdates(ctx context.Context, table string, fix []Step) []
 		return fix
 	}
 	if len(f.otherReaders()) > 0 { // they may need the updates
-		return f.ownPublication()
+		return ownPublication(f.slot.Publication)
 	}
-	return append([]Step{f.publishOnlyInserts()}, fix...)
+	return append([]Step{publishOnlyInserts(f.slot.Publication)}, fix...)
 }
 
-func (f *Facts) publishOnlyInserts() Step {
-	return step(SQL, "ALTER PUBLICATION %s SET (publish = 'insert')", pgquote.Ident(f.slot.Publication))
+func publishOnlyInserts(pubName string) Step {
+	return step(SQL, "ALTER PUBLICATION %s SET (publish = 'insert')", pgquote.Ident(pubName))
 }
 
 // endExceptions returns the statements that end the exceptions of all outboxes, or "" if they cannot be read. Each statement replaces the
 // whole EXCEPT clause, so the fix for one outbox alone would undo that for another.
-func (f *Facts) endExceptions(ctx context.Context) (fix string) {
+func endExceptions(ctx context.Context, sql *pgx.Conn, slotCfg slot.Config) (fix string) {
 	var quoted []string
-	for _, table := range f.slot.Tables {
+	for _, table := range slotCfg.Tables {
 		quoted = append(quoted, pgquote.Table(table))
 	}
-	if err := f.sql.QueryRow(ctx, pgcatalog.EndExceptions(), f.slot.Publication, quoted).Scan(&fix); err != nil {
+	if err := sql.QueryRow(ctx, pgcatalog.EndExceptions(), slotCfg.Publication, quoted).Scan(&fix); err != nil {
 		return ""
 	}
 	return fix
@@ -189,15 +191,15 @@ func (f *Facts) unlessShared(key string, fix []Step) []Step {
 }
 
 // unpublishedColumns returns the mapped columns that the publication omits, and whether the outbox needs one of them.
-// needed means that the mapping cannot be bound without them. The table must be in f.tables.
-func (f *Facts) unpublishedColumns(name string) (missing []string, needed bool) {
-	columns, t := f.publication.tables[name], f.tables[name]
+// needed means that the mapping cannot be bound without them. The table must be in tables.
+func unpublishedColumns(outboxes []*source.Outbox, pub publication, tables map[string]*tableFacts, name string) (missing []string, needed bool) {
+	columns, t := pub.tables[name], tables[name]
 	if len(columns) == 0 {
 		return nil, false
 	}
 
 	shown := slices.DeleteFunc(slices.Clone(t.columns), func(c event.Column) bool { return !slices.Contains(columns, c.Name) })
-	for _, o := range f.outboxes {
+	for _, o := range outboxes {
 		if o.Table.Name != name {
 			continue
 		}
@@ -258,31 +260,31 @@ func (f *Facts) moreThanOutboxes(ctx context.Context, tables []string) Finding {
 	case len(readers) > 0:
 		finding.Seen += fmt.Sprintf("; slot %s may read them through this publication, so %s must stay in it",
 			strings.Join(readers, ", "), units.Agree(n, "the table", "they"))
-		finding.Fix = f.ownPublication()
+		finding.Fix = ownPublication(f.slot.Publication)
 	case f.publication.all:
-		finding.Fix = f.ownPublication()
+		finding.Fix = ownPublication(f.slot.Publication)
 	default:
-		finding.Fix = []Step{f.dropOthers(ctx)}
+		finding.Fix = []Step{dropOthers(ctx, f.sql, f.slot)}
 	}
 	return finding
 }
 
 // dropOthers returns the step that removes other tables from the publication. It names them as they were added: a partition that is
 // published through its parent cannot be removed.
-func (f *Facts) dropOthers(ctx context.Context) Step {
+func dropOthers(ctx context.Context, sql *pgx.Conn, slotCfg slot.Config) Step {
 	const query = `SELECT coalesce(string_agg(format('ONLY %I.%I', n.nspname, c.relname), ', ' ORDER BY c.oid), '')
 		FROM pg_publication p JOIN pg_publication_rel r ON r.prpubid = p.oid JOIN pg_class c ON c.oid = r.prrelid JOIN pg_namespace n ON n.oid = c.relnamespace
 		WHERE p.pubname = $1 AND NOT EXISTS (SELECT FROM pg_class o JOIN pg_namespace s ON s.oid = o.relnamespace
 			WHERE s.nspname || '.' || o.relname = ANY ($2) AND (o.oid = c.oid OR c.oid IN (SELECT relid FROM pg_partition_ancestors(o.oid))))`
 	var tables string
-	if err := f.sql.QueryRow(ctx, query, f.slot.Publication, f.slot.Tables).Scan(&tables); err != nil || tables == "" {
+	if err := sql.QueryRow(ctx, query, slotCfg.Publication, slotCfg.Tables).Scan(&tables); err != nil || tables == "" {
 		return step(Do, "make the publication list only the outboxes, with publish_via_partition_root = true")
 	}
-	return step(SQL, "ALTER PUBLICATION %s DROP TABLE %s", pgquote.Ident(f.slot.Publication), tables)
+	return step(SQL, "ALTER PUBLICATION %s DROP TABLE %s", pgquote.Ident(slotCfg.Publication), tables)
 }
 
-func (f *Facts) ownPublication() []Step {
-	return []Step{step(Config, "slot.publication: %s_outbox", f.slot.Publication), step(Do, "use a publication for the outboxes only, and create the slot after it")}
+func ownPublication(pubName string) []Step {
+	return []Step{step(Config, "slot.publication: %s_outbox", pubName), step(Do, "use a publication for the outboxes only, and create the slot after it")}
 }
 
 // moreThanInserts returns the finding for a publication that sends updates, deletes or truncates. With updates or deletes, PostgreSQL
@@ -299,9 +301,9 @@ func (f *Facts) moreThanInserts() Finding {
 	}
 	slices.Sort(breaks)
 
-	fix := []Step{f.publishOnlyInserts()}
+	fix := []Step{publishOnlyInserts(f.slot.Publication)}
 	if len(f.otherReaders()) > 0 { // they may need the updates
-		fix = f.ownPublication()
+		fix = ownPublication(f.slot.Publication)
 		for _, table := range breaks {
 			fix = append(fix, step(SQL, "ALTER TABLE %s REPLICA IDENTITY FULL", pgquote.Table(table)))
 		}

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/tidegate-cdc/tidegate/internal/operate/maintain"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -23,7 +25,7 @@ func (f *Facts) retention(ctx context.Context, o *source.Outbox, t *tableFacts) 
 		i := slices.Index(f.source.Outboxes, o)
 		all = one(found(Warn, "tidegate maintain refuses it, because no column is mapped as created_at", t.dateRows(i)...))
 	case t.readable(): // other checks report the opposite
-		all = f.maintainNeeds(ctx, t.outbox)
+		all = maintainNeeds(ctx, f.sql, f.database.role, t.outbox)
 	}
 
 	for i := range all {
@@ -47,13 +49,13 @@ func fixPartitionRights(needs *maintain.Needs) []Step {
 
 // maintainNeeds reports what a table lacks for tidegate maintain. It judges the role that tidegate init names for that command, or the
 // bridge's if there is none.
-func (f *Facts) maintainNeeds(ctx context.Context, t *outboxsql.Table) (all []Finding) {
+func maintainNeeds(ctx context.Context, conn *pgx.Conn, roleName string, t *outboxsql.Table) (all []Finding) {
 	const query = "SELECT coalesce((SELECT rolname FROM pg_roles WHERE rolname = (current_user || '_maintain')::name), current_user)"
 	var role string
-	if err := f.sql.QueryRow(ctx, query).Scan(&role); err != nil {
+	if err := conn.QueryRow(ctx, query).Scan(&role); err != nil {
 		return one(couldNotCheck("the role of tidegate maintain", err))
 	}
-	needs, err := maintain.ReadNeeds(ctx, f.sql, t, role)
+	needs, err := maintain.ReadNeeds(ctx, conn, t, role)
 	if err != nil {
 		return one(couldNotCheck("what tidegate maintain needs", err))
 	}
@@ -69,7 +71,7 @@ func (f *Facts) maintainNeeds(ctx context.Context, t *outboxsql.Table) (all []Fi
 	switch {
 	case !needs.MayDelete:
 		all = append(all, found(Warn, "tidegate maintain may not delete its rows as role "+role,
-			step(Do, "run the SQL that this command prints, and then run tidegate maintain as %s_maintain (docs/maintenance.md#run-it)", f.database.role),
+			step(Do, "run the SQL that this command prints, and then run tidegate maintain as %s_maintain (docs/maintenance.md#run-it)", roleName),
 			step(Command, "tidegate init --sql")))
 	case needs.Grant != "" || needs.Owner != "":
 		all = append(all, found(Warn, "tidegate maintain may not change its partitions as role "+role, fixPartitionRights(needs)...))

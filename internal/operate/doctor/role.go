@@ -28,15 +28,15 @@ func checkMonitor(_ context.Context, f *Facts) []Finding {
 	}
 	if f.server != nil && f.server.SynchronousNames != "" {
 		const seen = "synchronous_standby_names is set, and without pg_monitor the bridge cannot see commits that wait for a standby"
-		return one(found(Warn, seen, f.letMonitor()...).of(f.database.role))
+		return one(found(Warn, seen, letMonitor(f.database.role)...).of(f.database.role))
 	}
-	return one(couldNotCheck("what other sessions do: alerts name a process, but not what it is waiting for", nil, f.letMonitor()...))
+	return one(couldNotCheck("what other sessions do: alerts name a process, but not what it is waiting for", nil, letMonitor(f.database.role)...))
 }
 
-func (f *Facts) letMonitor() []Step {
+func letMonitor(role string) []Step {
 	return []Step{
 		as("an administrator who may grant pg_monitor, or else through your provider"),
-		step(SQL, "GRANT pg_monitor TO %s", pgquote.Ident(f.database.role)),
+		step(SQL, "GRANT pg_monitor TO %s", pgquote.Ident(role)),
 	}
 }
 

@@ -52,7 +52,7 @@ func rowsOf(ctx context.Context, f *Facts, i int, o *source.Outbox) []Finding {
 	}
 	all := one(s.finding(i, t.outbox))
 	if s.hasAtSign {
-		all = append(all, f.atSign(true)...)
+		all = append(all, atSign(f.nats, true)...)
 	}
 	return all
 }
@@ -93,7 +93,7 @@ func (f *Facts) sample(ctx context.Context, o *source.Outbox, t *outboxsql.Table
 			return err
 		}
 
-		_, maxPayload := f.limitsOf(o.StreamName)
+		_, maxPayload := limitsOf(f.nats, f.source, f.streams, o.StreamName)
 		within := *t
 		within.Spec = t.Within(maxPayload)
 		err := outboxsql.ReadSample(ctx, tx, &within, outboxsql.Sample{Rows: sampleRows, Newest: newest}, func(r outboxsql.Row, large bool) error {
@@ -142,7 +142,7 @@ func (f *Facts) refusal(ctx context.Context, o *source.Outbox, r *inflight.Row, 
 		return cmp.Or(err, r.Unpublishable)
 	}
 
-	stream, maxPayload := f.limitsOf(o.StreamName)
+	stream, maxPayload := limitsOf(f.nats, f.source, f.streams, o.StreamName)
 	if subject := r.Pub.Msg.Subject; !stream.Covers(subject) {
 		err := fmt.Errorf("row %.100q: the subject %.200q is outside stream %s (%s): add it to the stream's subjects, and to streams[].subjects if that is set",
 			r.Event.ID, subject, stream.Name, strings.Join(stream.Subjects, ", "))
@@ -156,13 +156,13 @@ func (f *Facts) refusal(ctx context.Context, o *source.Outbox, r *inflight.Row, 
 
 // limitsOf returns a stream as run would find or create it. Without NATS, it has only the configured subjects.
 // maxPayload is the server's limit in bytes, or 0 if the stream is not known.
-func (f *Facts) limitsOf(name string) (limits *publish.Stream, maxPayload int) {
-	limits = &publish.Stream{Name: name, Subjects: f.source.Subjects(name), MaxMsgSize: -1}
-	for _, s := range f.streams {
+func limitsOf(conn *publish.Conn, src *source.Source, streams []*stream, name string) (limits *publish.Stream, maxPayload int) {
+	limits = &publish.Stream{Name: name, Subjects: src.Subjects(name), MaxMsgSize: -1}
+	for _, s := range streams {
 		if s.name == name && s.info != nil {
 			limits.Subjects = s.subjects
 			limits.MaxMsgSize = cmp.Or(int(s.info.Config.MaxMsgSize), -1)
-			maxPayload = f.nats.MaxPayload()
+			maxPayload = conn.MaxPayload()
 		}
 	}
 	return limits, maxPayload

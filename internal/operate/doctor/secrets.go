@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 )
@@ -18,26 +20,26 @@ func checkSecrets(ctx context.Context, f *Facts) (all []Finding) {
 				published = append(published, o.Shape.Columns[i].Name)
 			}
 		}
-		all = append(all, f.secrets(ctx, o.Changes.Table, "tables[].columns and tables[].key", published)...)
+		all = append(all, secretsFindings(ctx, f.sql, o.Changes.Table, "tables[].columns and tables[].key", published)...)
 	}
 
 	for _, o := range f.outboxes {
 		published := slices.Concat(o.Table.Fields["payload"].Columns, o.Table.Fields["headers"].Columns)
-		all = append(all, f.secrets(ctx, o.Table.Name, "outboxes[].columns", published)...)
+		all = append(all, secretsFindings(ctx, f.sql, o.Table.Name, "outboxes[].columns", published)...)
 	}
 
 	for _, o := range f.config.Outboxes {
-		all = append(all, f.secrets(ctx, o.Feature.Table, "outboxes[].feature.properties", o.Feature.Properties)...)
+		all = append(all, secretsFindings(ctx, f.sql, o.Feature.Table, "outboxes[].feature.properties", o.Feature.Properties)...)
 	}
 	return all
 }
 
-// secrets judges the columns of a table that a key of the configuration publishes.
-func (f *Facts) secrets(ctx context.Context, table, key string, published []string) (all []Finding) {
+// secretsFindings judges the columns of a table that a key of the configuration publishes.
+func secretsFindings(ctx context.Context, sql *pgx.Conn, table, key string, published []string) (all []Finding) {
 	if len(published) == 0 {
 		return nil
 	}
-	columns, err := outboxsql.Columns(ctx, f.sql, table)
+	columns, err := outboxsql.Columns(ctx, sql, table)
 	if err != nil {
 		all = one(couldNotCheck("its columns", err).of(table))
 	}

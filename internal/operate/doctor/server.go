@@ -71,10 +71,10 @@ func checkSynchronous(_ context.Context, f *Facts) []Finding {
 	if r == nil {
 		return one(ok("commits do not wait for the bridge"))
 	}
-	if f.patroniNamesNoReplica() {
-		return one(found(Fail, r.Seen, f.nameReplica()))
+	if patroniNamesNoReplica(f.server, f.database) {
+		return one(found(Fail, r.Seen, nameReplica(f.database)))
 	}
-	others, lowered := f.otherStandbys()
+	others, lowered := otherStandbys(f.slot.Slot, f.server, f.database)
 	fix := f.setting("synchronous_standby_names", others, false)
 	if lowered {
 		fix = append(fix, step(Do, "this lowers the number of standbys that a commit waits for: raise it again once enough standbys match the list"))
@@ -84,15 +84,15 @@ func checkSynchronous(_ context.Context, f *Facts) []Finding {
 
 // otherStandbys returns synchronous_standby_names without the bridge. The standbys that stream now replace "*".
 // The number before the list is lowered if fewer names remain, because commits could wait forever. The result is "" if no name remains.
-func (f *Facts) otherStandbys() (others string, lowered bool) {
-	setting := f.server.SynchronousNames
+func otherStandbys(slotName string, server *slot.Server, db database) (others string, lowered bool) {
+	setting := server.SynchronousNames
 	var head, tail string // around the list, as in ANY 1 (a, b)
 	if at := strings.IndexByte(setting, '('); at >= 0 {
 		head, tail = setting[:at+1], ")"
 		setting = strings.TrimSuffix(strings.TrimSpace(setting[at+1:]), ")")
 	}
 
-	app := slot.AppName(f.slot.Slot)
+	app := slot.AppName(slotName)
 	var names []string
 	for name := range strings.SplitSeq(setting, ",") {
 		name = strings.TrimSpace(name)
@@ -101,7 +101,7 @@ func (f *Facts) otherStandbys() (others string, lowered bool) {
 		}
 	}
 	if strings.Contains(setting, "*") {
-		for _, s := range f.database.standbys {
+		for _, s := range db.standbys {
 			if !slot.MatchesSynchronous(strings.Join(names, ","), s) {
 				names = append(names, pgquote.Ident(s))
 			}
@@ -235,7 +235,7 @@ func checkFailover(_ context.Context, f *Facts) []Finding {
 	ours := f.database.slot(f.slot.Slot)
 	names := f.database.settings["synchronized_standby_slots"]
 	if names != "" && (ours == nil || ours.Failover) {
-		if active, missing := f.splitActive(names); len(missing) > 0 {
+		if active, missing := splitActive(f.database, names); len(missing) > 0 {
 			return one(found(Warn, fmt.Sprintf("synchronized_standby_slots names %s, which is not active: until it is, slots with failover do not advance", strings.Join(missing, ", ")),
 				f.setting("synchronized_standby_slots", strings.Join(active, ", "), false)...))
 		}
@@ -266,10 +266,10 @@ func checkFailover(_ context.Context, f *Facts) []Finding {
 }
 
 // splitActive divides a comma-separated list of slots into the active ones, and those that are inactive or do not exist.
-func (f *Facts) splitActive(names string) (active, missing []string) {
+func splitActive(db database, names string) (active, missing []string) {
 	for name := range strings.SplitSeq(names, ",") {
 		name = strings.Trim(strings.TrimSpace(name), `"`)
-		if s := f.database.slot(name); s == nil || !s.Active {
+		if s := db.slot(name); s == nil || !s.Active {
 			missing = append(missing, name)
 		} else {
 			active = append(active, name)

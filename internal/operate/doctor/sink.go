@@ -35,7 +35,7 @@ func checkNATS(_ context.Context, f *Facts) []Finding {
 	if f.nats.NATS().TLSRequired() {
 		seen += ", TLS"
 	}
-	return slices.Concat(one(ok("%s", seen)), f.atSign(false), f.natsCertificates())
+	return slices.Concat(one(ok("%s", seen)), atSign(f.nats, false), natsCertificates(f.nats))
 }
 
 // checkJetStream judges the answers to the earlier requests for streams. It makes no request, so withJetStream can call it for every check.
@@ -50,11 +50,11 @@ func checkJetStream(_ context.Context, f *Facts) []Finding {
 
 		switch fault := natsfault.Of(err); {
 		case fault == natsfault.NoHub, fault == natsfault.NoQuorum:
-			return one(found(Fail, fault.Title()+": request"+f.inDomain()+": "+oneLine(err), step(Do, "%s", fault.Step())))
+			return one(found(Fail, fault.Title()+": request"+inDomain(f.nats)+": "+oneLine(err), step(Do, "%s", fault.Step())))
 		case fault == natsfault.NoAccountJetStream:
-			return one(found(Fail, fault.Title(), f.enableJetStream()...))
+			return one(found(Fail, fault.Title(), enableJetStream(f.jwt)...))
 		case fault == natsfault.NoJetStream, errors.Is(err, nats.ErrNoResponders):
-			return one(found(Fail, "the server has no JetStream, or it does not answer"+f.inDomain(),
+			return one(found(Fail, "the server has no JetStream, or it does not answer"+inDomain(f.nats),
 				step(Do, "%s", natsfault.NoJetStream.Step()), step(NATSConf, "jetstream: enabled")))
 		}
 	}
@@ -73,8 +73,8 @@ func (s *stream) checkLeader() error {
 	return natsfault.CheckLeader(s.info)
 }
 
-func (f *Facts) inDomain() string {
-	if d := f.nats.JetStream().Options().Domain; d != "" {
+func inDomain(conn *publish.Conn) string {
+	if d := conn.JetStream().Options().Domain; d != "" {
 		return " in domain " + d
 	}
 	return ""
@@ -89,7 +89,7 @@ func checkCheckpoint(_ context.Context, f *Facts) []Finding {
 		return one(couldNotCheck("the checkpoint", f.checkpointErr))
 	}
 
-	all := f.bucketLimits()
+	all := bucketLimits(f.bucket)
 	if f.checkpoint == nil {
 		return append(all, ok("no checkpoint of source %s yet", f.config.Source.Name))
 	}
@@ -98,11 +98,11 @@ func checkCheckpoint(_ context.Context, f *Facts) []Finding {
 
 // bucketLimits returns a finding for each limit by which the server deletes entries of the checkpoints' bucket. The bridge
 // creates it without any.
-func (f *Facts) bucketLimits() (all []Finding) {
-	if f.bucket == nil {
+func bucketLimits(bucket *jetstream.StreamInfo) (all []Finding) {
+	if bucket == nil {
 		return nil
 	}
-	c := f.bucket.Config
+	c := bucket.Config
 	if c.MaxAge > 0 {
 		all = append(all, found(Warn, fmt.Sprintf("KV bucket %s deletes entries after %s: the checkpoint of a bridge that is stopped or idle for longer is lost", publish.Bucket, c.MaxAge),
 			edit(c.Name, "max-age", time.Duration(0))))

@@ -11,6 +11,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridgestatus"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/condition"
+	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
 	"github.com/tidegate-cdc/tidegate/internal/pg/invalidation"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
@@ -34,7 +35,7 @@ func checkSlot(ctx context.Context, f *Facts) []Finding {
 		return one(found(Fail, oneLine(lost), append(f.replaceSlot(), prevent)...))
 	}
 	if r := f.refused("slot " + name); r != nil {
-		return one(found(Fail, "slot "+name+": "+r.Seen, f.otherSlot()...))
+		return one(found(Fail, "slot "+name+": "+r.Seen, otherSlot(f.slot.Slot, f.server, f.database)...))
 	}
 
 	if f.server.Slot.ActivePID != 0 {
@@ -74,12 +75,12 @@ func (f *Facts) ownsSlot() bool {
 }
 
 // otherSlot returns the step that configures a free slot name and leaves the existing slot alone.
-func (f *Facts) otherSlot() []Step {
-	taken := []string{f.slot.Slot}
-	for _, s := range f.database.slots {
+func otherSlot(slotName string, server *slot.Server, db database) []Step {
+	taken := []string{slotName}
+	for _, s := range db.slots {
 		taken = append(taken, s.Name)
 	}
-	return []Step{step(Config, "slot.name: %s", detect.FreeSlotName(f.slot.Slot, f.server.Database, taken))}
+	return []Step{step(Config, "slot.name: %s", detect.FreeSlotName(slotName, server.Database, taken))}
 }
 
 // holder returns the finding for the process that reads the slot: a bridge or another program. The slot must exist, and be active.
@@ -88,7 +89,7 @@ func (f *Facts) holder(ctx context.Context) Finding {
 	var app *string
 	if err := f.sql.QueryRow(ctx, `SELECT application_name FROM pg_stat_activity WHERE pid = $1`, int32(pid)).Scan(&app); err != nil || app == nil {
 		return couldNotCheck(fmt.Sprintf("which program reads slot %s: process %d", f.slot.Slot, pid), nil,
-			f.letMonitor()...)
+			letMonitor(f.database.role)...)
 	}
 
 	if *app == slot.AppName(f.slot.Slot) {
@@ -182,9 +183,9 @@ func checkHistory(_ context.Context, f *Facts) []Finding {
 		return one(ok("the checkpoint of source %s belongs to this database", cp.Source))
 	}
 	if !history.Relate(cp, f.walsender).OfDatabase() {
-		return one(found(Fail, oneLine(err), step(Config, "source.name: %s", f.otherSource()), step(Do, "%s", exitcode.Hint(err))))
+		return one(found(Fail, oneLine(err), step(Config, "source.name: %s", otherSource(f.config)), step(Do, "%s", exitcode.Hint(err))))
 	}
 	return one(found(Fail, oneLine(err), append(f.recover(), step(Do, "%s", exitcode.Hint(err)))...))
 }
 
-func (f *Facts) otherSource() string { return f.config.Source.Name + "_copy" }
+func otherSource(cfg *config.Config) string { return cfg.Source.Name + "_copy" }

@@ -64,26 +64,26 @@ func (f *Facts) refusedStart(err error) []Finding {
 	case exitcode.Code(err) == exitcode.SlotLost:
 		return one(found(Fail, oneLine(err), f.replaceSlot()...))
 	case exitcode.Code(err) == exitcode.Postgres:
-		return one(found(Fail, oneLine(err), f.readOutboxes()...))
+		return one(found(Fail, oneLine(err), readOutboxes(f.outboxes, f.database.role, f.tables)...))
 	}
 	return one(found(Fail, oneLine(err), step(Do, "%s", exitcode.Hint(err))))
 }
 
 // readOutboxes returns the steps that let the role read every outbox.
-func (f *Facts) readOutboxes() (fix []Step) {
-	for _, o := range f.outboxes {
-		if t := f.tables[o.Table.Name]; t != nil && t.exists {
-			fix = append(fix, f.letReadAll(t)...)
+func readOutboxes(outboxes []*source.Outbox, role string, tables map[string]*tableFacts) (fix []Step) {
+	for _, o := range outboxes {
+		if t := tables[o.Table.Name]; t != nil && t.exists {
+			fix = append(fix, letReadAll(role, t)...)
 		}
 	}
 	return fix
 }
 
 // letReadAll returns the steps that let the role read a table, and the rows that row security hides.
-func (f *Facts) letReadAll(t *tableFacts) []Step {
+func letReadAll(role string, t *tableFacts) []Step {
 	fix := granting(t.missing)
 	if t.rowSecurity {
-		fix = append(fix, seeEverything(f.database.role))
+		fix = append(fix, seeEverything(role))
 	}
 	return fix
 }

@@ -51,21 +51,21 @@ func (f *Facts) stream(ctx context.Context, s *stream) Finding {
 	if lost, is := errors.AsType[*publish.LostError](r.Refused); is {
 		return found(Fail, lost.Reason, append([]Step{step(Do, "%s", lost.Hint())}, f.recover()...)...)
 	}
-	if f.lacksSubjects(s) {
+	if lacksSubjects(f.nats, s) {
 		return found(Fail, "a subject template begins with a placeholder, and streams[].subjects is not set: the stream cannot get "+strings.Join(s.subjects, ", "),
-			step(Do, "list its subjects in streams[%d].subjects, such as [shop.>], or begin the template with a prefix, such as events.", f.streamAt(s.name)))
+			step(Do, "list its subjects in streams[%d].subjects, such as [shop.>], or begin the template with a prefix, such as events.", streamAt(f.config, s.name)))
 	}
 	if r.Refused != nil {
-		return f.refusedStream(s)
+		return refusedStream(f.nats, f.config, f.account, s)
 	}
 
-	if other := f.overlappingStream(ctx, s); other != "" {
+	if other := overlappingStream(ctx, f.nats, f.refusals, s); other != "" {
 		finding := found(Fail, fmt.Sprintf("stream %s has overlapping subjects, which nats-server does not allow", other),
-			step(Config, "streams[%d].name: %s", f.streamAt(s.name), config.InlineYAML(other)))
-		finding.Fix = append(finding.Fix, f.moveTo(s.name, other)...)
+			step(Config, "streams[%d].name: %s", streamAt(f.config, s.name), config.InlineYAML(other)))
+		finding.Fix = append(finding.Fix, moveTo(f.source, f.outboxes, s.name, other)...)
 		return finding
 	}
-	if other := f.inLocalDomain(ctx, s); other != "" {
+	if other := inLocalDomain(ctx, f.nats, f.refusals, f.grants, s); other != "" {
 		return found(Fail, fmt.Sprintf("stream %s in the JetStream domain of the connected server takes the same subjects, and would acknowledge events too", other),
 			step(Do, "change outboxes[].subject, or ask the owner of that stream to give up the subjects"))
 	}
@@ -80,10 +80,10 @@ func (f *Facts) stream(ctx context.Context, s *stream) Finding {
 }
 
 // refusedStream returns the finding for a stream that run would refuse.
-func (f *Facts) refusedStream(s *stream) Finding {
+func refusedStream(conn *publish.Conn, cfg *config.Config, account *jetstream.AccountInfo, s *stream) Finding {
 	r := s.review
 	if !r.Exists {
-		return found(Fail, "it does not exist, and streams[].create is false", withSubjects(s.subjects, step(NATS, "%s", f.addStreamCommand(s))))
+		return found(Fail, "it does not exist, and streams[].create is false", withSubjects(s.subjects, step(NATS, "%s", addStreamCommand(conn, cfg, account, s))))
 	}
 	if s.covers() {
 		return found(Fail, cause(r.Refused), step(Do, "%s", publish.Explain(r.Refused)))
@@ -96,9 +96,9 @@ func (f *Facts) refusedStream(s *stream) Finding {
 
 // lacksSubjects reports whether the stream would need a new subject that begins with a wildcard. That overlaps the server's own
 // subjects, which only older servers allow.
-func (f *Facts) lacksSubjects(s *stream) bool {
+func lacksSubjects(conn *publish.Conn, s *stream) bool {
 	wild := slices.ContainsFunc(s.subjects, fitness.BeginsWithWildcard)
-	return wild && s.needsNewSubjects() && !f.nats.OlderThan(2, 11, 0)
+	return wild && s.needsNewSubjects() && !conn.OlderThan(2, 11, 0)
 }
 
 // needsNewSubjects reports whether the stream has to be created or extended.
@@ -123,13 +123,13 @@ func (s *stream) withMissingSubjects() []string {
 
 // overlappingStream returns another stream that already has subjects which this one would be created with or extended by. It returns ""
 // if it finds none. A failed request is no finding, because the bridge needs no permission for it, and its start reports an overlap too.
-func (f *Facts) overlappingStream(ctx context.Context, s *stream) (other string) {
+func overlappingStream(ctx context.Context, conn *publish.Conn, refused *refusals, s *stream) (other string) {
 	if !s.needsNewSubjects() {
 		return ""
 	}
 	for _, subject := range s.subjects {
-		err := f.refusals.ask(ctx, func(ctx context.Context) (err error) {
-			other, err = fitness.OtherStream(ctx, f.nats, s.name, subject)
+		err := refused.ask(ctx, func(ctx context.Context) (err error) {
+			other, err = fitness.OtherStream(ctx, conn, s.name, subject)
 			return err
 		})
 		if err == nil && other != "" {
@@ -140,8 +140,8 @@ func (f *Facts) overlappingStream(ctx context.Context, s *stream) (other string)
 }
 
 // streamAt returns the index of a stream in streams[]. config.Load ensures that the stream of each outbox is listed.
-func (f *Facts) streamAt(name string) int {
-	for i, s := range f.config.Streams {
+func streamAt(cfg *config.Config, name string) int {
+	for i, s := range cfg.Streams {
 		if s.Name == name {
 			return i
 		}
@@ -149,10 +149,10 @@ func (f *Facts) streamAt(name string) int {
 	return 0
 }
 
-func (f *Facts) addStreamCommand(s *stream) string {
-	c := f.config.Streams[f.streamAt(s.name)]
+func addStreamCommand(conn *publish.Conn, cfg *config.Config, account *jetstream.AccountInfo, s *stream) string {
+	c := cfg.Streams[streamAt(cfg, s.name)]
 	command := fmt.Sprintf("nats stream add %s --defaults --subjects=%s --storage=file --discard=new --replicas=%d --max-age=%s --dupe-window=%s",
-		shquote.Word(s.name), shquote.Quoted(strings.Join(s.subjects, ",")), f.newReplicas(c.Replicas, c.MaxBytes), s.review.Config.MaxAge, s.review.Config.Duplicates)
+		shquote.Word(s.name), shquote.Quoted(strings.Join(s.subjects, ",")), newReplicas(conn, account, c.Replicas, c.MaxBytes), s.review.Config.MaxAge, s.review.Config.Duplicates)
 	if c.MaxBytes > 0 {
 		command += fmt.Sprint(" --max-bytes=", c.MaxBytes)
 	}
@@ -211,7 +211,7 @@ func checkMaxAge(_ context.Context, f *Facts) []Finding {
 				step(Config, "retention.keep: %s", age+day))
 		}
 
-		configured := f.config.Streams[f.streamAt(s.name)]
+		configured := f.config.Streams[streamAt(f.config, s.name)]
 		want := configured.MaxAge
 		expiresEarlier := age > 0 && configured.HasMaxAge() && (want == 0 || age < want)
 		neverExpires := age == 0 && want > 0
@@ -220,17 +220,17 @@ func checkMaxAge(_ context.Context, f *Facts) []Finding {
 				durationOrUnlimited(age), durationOrUnlimited(want)), edit(s.name, "max-age", want))
 		}
 
-		if age == 0 && !configured.HasMaxAge() && f.mustFill(s) {
+		if age == 0 && !configured.HasMaxAge() && mustFill(f.account, s) {
 			return found(Warn, "it will have a size, but no max_age: one day it is full, and events wait in PostgreSQL until you make room",
-				step(Config, "streams[%d].max_age: 168h", f.streamAt(s.name)), aside("events then expire after a week, read or not; with max_age: 0 the stream keeps all"))
+				step(Config, "streams[%d].max_age: 168h", streamAt(f.config, s.name)), aside("events then expire after a week, read or not; with max_age: 0 the stream keeps all"))
 		}
 		return ok("max_age %s", durationOrUnlimited(age))
 	})
 }
 
 // mustFill reports whether a stream that run is yet to create gets a size. For one that exists, checkAccount says how full it is.
-func (f *Facts) mustFill(s *stream) bool {
-	account := fitness.Account{Info: f.account}
+func mustFill(info *jetstream.AccountInfo, s *stream) bool {
+	account := fitness.Account{Info: info}
 	_, tier := account.Tier(s.info.Config.Replicas)
 	return !s.review.Exists && (s.info.Config.MaxBytes > 0 || tier.Limits.MaxBytesRequired)
 }
@@ -245,7 +245,7 @@ func durationOrUnlimited(d time.Duration) string {
 func checkRetention(ctx context.Context, f *Facts) []Finding {
 	return f.eachStream(func(s *stream) Finding {
 		c := s.info.Config
-		if finding, drops := f.uncoveredEvents(ctx, s); drops {
+		if finding, drops := uncoveredEvents(ctx, f.nats, s); drops {
 			return finding
 		}
 		switch c.Retention {
@@ -269,7 +269,7 @@ func checkDuplicates(_ context.Context, f *Facts) []Finding {
 		advised := max(least, 2*time.Minute)
 		fix := edit(s.name, "dupe-window", advised)
 		if !s.review.Exists {
-			fix = step(Config, "streams[%d].duplicate_window: %s", f.streamAt(s.name), advised)
+			fix = step(Config, "streams[%d].duplicate_window: %s", streamAt(f.config, s.name), advised)
 		}
 		return found(Warn, fmt.Sprintf("%s, less than four times publish.ack_timeout (%s): a retry can come after the window, and the bridge then has to read the stream first", window, f.config.Publish.AckTimeout), fix)
 	})
@@ -279,7 +279,7 @@ func checkDuplicates(_ context.Context, f *Facts) []Finding {
 func checkBatches(_ context.Context, f *Facts) []Finding {
 	return f.eachStream(func(s *stream) Finding {
 		switch {
-		case !f.config.Streams[f.streamAt(s.name)].Batches:
+		case !f.config.Streams[streamAt(f.config, s.name)].Batches:
 			return ok("not used: streams[].batches is false")
 		case f.nats.OlderThan(publish.BatchesSince()):
 			return ok("not used with nats-server %s; 2.14.6 and later store the events of one busy aggregate several times as fast", f.nats.ServerVersion())

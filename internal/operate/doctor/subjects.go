@@ -105,9 +105,9 @@ func (f *Facts) subjects(ctx context.Context, i int, o *source.Outbox, t *tableF
 		return ok("one subject: %s", template)
 	}
 
-	count, err := f.countDistinct(ctx, o.Table.Name, columns, t)
+	count, err := countDistinct(ctx, f.sql, o.Table.Name, columns, t)
 	if err != nil {
-		return couldNotSample("how many subjects its rows produce", err, f.letReadAll(t)...)
+		return couldNotSample("how many subjects its rows produce", err, letReadAll(f.database.role, t)...)
 	}
 
 	count *= math.Max(partitions, 1)
@@ -156,11 +156,11 @@ func columnsOf(template string, b *event.Binding) (columns []string, partitions 
 
 // countDistinct returns the number of distinct values, from the planner's statistics. If there are none, it counts for at
 // most two seconds. With several columns, these are their combinations. Without columns it returns 1.
-func (f *Facts) countDistinct(ctx context.Context, name string, columns []string, t *tableFacts) (float64, error) {
+func countDistinct(ctx context.Context, sql *pgx.Conn, name string, columns []string, t *tableFacts) (float64, error) {
 	if len(columns) == 0 {
 		return 1, nil
 	}
-	planned, err := f.estimateDistinct(ctx, name, columns, t)
+	planned, err := estimateDistinct(ctx, sql, name, columns, t)
 	if err != nil || planned > 0 {
 		return planned, err
 	}
@@ -170,7 +170,7 @@ func (f *Facts) countDistinct(ctx context.Context, name string, columns []string
 		quoted[i] = pgquote.Ident(c) + "::text" // json has no equality
 	}
 
-	tx, err := f.sql.BeginTx(ctx, pgx.TxOptions{BeginQuery: "BEGIN; " + evidence.SampleLimits + "; SET LOCAL row_security = off"})
+	tx, err := sql.BeginTx(ctx, pgx.TxOptions{BeginQuery: "BEGIN; " + evidence.SampleLimits + "; SET LOCAL row_security = off"})
 	if err != nil {
 		return 0, err
 	}
@@ -182,14 +182,14 @@ func (f *Facts) countDistinct(ctx context.Context, name string, columns []string
 }
 
 // estimateDistinct returns the planner's estimate of distinct values, or 0 if a column has no statistics.
-func (f *Facts) estimateDistinct(ctx context.Context, name string, columns []string, t *tableFacts) (float64, error) {
+func estimateDistinct(ctx context.Context, sql *pgx.Conn, name string, columns []string, t *tableFacts) (float64, error) {
 	// exp(sum(ln(x))) is the product over the columns. A negative n_distinct is a share of the rows: -0.5 of 1,000 rows means 500 values.
 	const query = `SELECT count(*)::int, coalesce(exp(sum(ln(greatest(CASE WHEN n_distinct < 0 THEN -n_distinct * greatest($4::float8, 1) ELSE n_distinct END, 1)))), 0)::float8
 		FROM pg_stats WHERE schemaname = $1 AND tablename = $2 AND attname = ANY($3::text[]) AND NOT inherited`
 	schema, table, _ := strings.Cut(name, ".")
 	var have int
 	var product float64
-	if err := f.sql.QueryRow(ctx, query, schema, table, columns, t.rows).Scan(&have, &product); err != nil {
+	if err := sql.QueryRow(ctx, query, schema, table, columns, t.rows).Scan(&have, &product); err != nil {
 		return 0, err
 	}
 	if have < len(columns) {

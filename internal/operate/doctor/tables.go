@@ -73,7 +73,7 @@ func checkColumns(_ context.Context, f *Facts) []Finding {
 		if len(t.columns) == 0 {
 			return one(notChecked("the table does not exist (table)"))
 		}
-		return append(one(f.columnsFinding(ctx, i, o, t)), f.generated(ctx, i, o.Table)...)
+		return append(one(f.columnsFinding(ctx, i, o, t)), generatedColumns(ctx, f.sql, f.polls(), f.slot.Publication, i, o.Table)...)
 	})
 }
 
@@ -197,17 +197,16 @@ func orAddColumn(sql string) Step {
 func checkReads(_ context.Context, f *Facts) (all []Finding) {
 	for _, o := range f.outboxes {
 		if t := f.tables[o.Table.Name]; t != nil && t.exists {
-			all = append(all, f.access(t).of(o.Table.Name))
+			all = append(all, accessFinding(f.config, f.server, f.database.role, t).of(o.Table.Name))
 		}
 	}
 	return all
 }
 
-func (f *Facts) access(t *tableFacts) Finding {
-	role := f.database.role
+func accessFinding(cfg *config.Config, server *slot.Server, role string, t *tableFacts) Finding {
 	if !t.granted() {
 		level := Warn
-		if f.config.Slot.Snapshot == "publish" && f.server.Slot == nil { // the first start has to read it
+		if cfg.Slot.Snapshot == "publish" && server.Slot == nil { // the first start has to read it
 			level = Fail
 		}
 		return found(level, fmt.Sprintf("role %s may not read it", role), granting(t.missing)...)

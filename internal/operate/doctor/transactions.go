@@ -37,7 +37,7 @@ func checkTransactions(ctx context.Context, f *Facts) []Finding {
 		if n := len(hidden) - 1; n > 0 {
 			what += " (and " + units.Count(n, "younger one", "younger ones") + ")"
 		}
-		all = append(all, couldNotCheck(what, nil, f.letMonitor()...))
+		all = append(all, couldNotCheck(what, nil, letMonitor(f.database.role)...))
 	}
 
 	if len(all) > 0 {
