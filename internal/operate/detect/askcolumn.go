@@ -12,24 +12,24 @@ import (
 const whichColumn = "Which column shows that a row is published? "
 
 // askColumn asks which of some columns is the mark, if any.
-func (g *guess) askColumn(columns []*column) {
+func askColumn(f *Find, sample sampler, counts tally, columns []*column) {
 	q := config.Question{Key: "published", Text: whichColumn + "tidegate does not understand the columns that could."}
 	for _, c := range atMost(columns, mostAnswers) {
-		q.Answers = append(q.Answers, g.answerColumn(c))
+		q.Answers = append(q.Answers, answerColumn(sample, counts, c))
 	}
 	q.Answers = append(q.Answers, config.Answer{
 		Value:   mark{},
 		Meaning: "no column does: every row is pending, and published rows are deleted",
 		Deletes: true,
 	})
-	g.ask(q)
+	f.ask(q)
 }
 
 // askWhichMark is for a table with two times or flags, such as sent_at and processed_at. It asks which is the mark if pending rows have the one
 // that g.mark does not name. The keys of g.mark are set already; Find.For removes them while the question is open.
 func (g *guess) askWhichMark() {
 	chosen := g.t.column(g.mark.Column)
-	if g.Framework != "" || g.isIndexed(chosen) || chosen.matches(outwardName) { // each of these decides
+	if g.Framework != "" || g.t.isIndexed(chosen) || chosen.matches(outwardName) { // each of these decides
 		return
 	}
 	other := g.t.find(func(c *column) bool { return c != chosen && g.isOtherMark(c) })
@@ -37,12 +37,12 @@ func (g *guess) askWhichMark() {
 		return
 	}
 
-	own := g.answerColumn(chosen)
+	own := answerColumn(g.sample, g.tally, chosen)
 	own.Value = g.mark
 	g.ask(config.Question{
 		Key:     "published",
 		Text:    whichColumn + "There are rows with " + other.Name + ", but without " + chosen.Name + ".",
-		Answers: []config.Answer{own, g.answerColumn(other)},
+		Answers: []config.Answer{own, answerColumn(g.sample, g.tally, other)},
 	})
 }
 
@@ -51,19 +51,19 @@ func (g *guess) isOtherMark(c *column) bool {
 	if c == g.created || !c.isSwitch() || !c.matches(markName) {
 		return false
 	}
-	return g.countPending(isSet(c), "("+g.t.failed()+") IS NOT TRUE") > 0
+	return countPending(g.t, g.tally, g.mark, isSet(c), "("+g.t.failed()+") IS NOT TRUE") > 0
 }
 
 // answerColumn returns the answer that a column is the mark.
 // Values in it are guesses. It has one for done only if the column has exactly one value besides the pending one.
-func (g *guess) answerColumn(c *column) config.Answer {
-	if g.marksByBeingSet(c) {
-		meaning := fmt.Sprintf("%s is set when a row is published (%s it set)", c.Name, rowsHave(g.count(isSet(c))))
+func answerColumn(sample sampler, counts tally, c *column) config.Answer {
+	if sample.marksByBeingSet(c) {
+		meaning := fmt.Sprintf("%s is set when a row is published (%s it set)", c.Name, rowsHave(counts.count(isSet(c))))
 		return config.Answer{Value: mark{Column: c.Name}, Meaning: meaning}
 	}
 
-	values := g.values(c)
-	pending := g.firstValue(c, values)
+	values := sample.values(c)
+	pending := counts.firstValue(c, values)
 	m := mark{Column: c.Name, Pending: []string{pending}}
 	if c.startsAsNull() {
 		m.Pending = distinct(m.Pending, []string{event.Null})
@@ -78,23 +78,23 @@ func (g *guess) answerColumn(c *column) config.Answer {
 }
 
 // marksByBeingSet reports whether a column needs no list of values to be a mark: it is a boolean, or a time that begins as NULL.
-func (g *guess) marksByBeingSet(c *column) bool {
+func (sample sampler) marksByBeingSet(c *column) bool {
 	if c.isBool() {
 		return true
 	}
 	holdsTime := c.isTime() || c.Type == "date" || c.Type == "int8"
-	return holdsTime && c.startsUnset() && !slices.Contains(g.sample(c, labelRows), "0")
+	return holdsTime && c.startsUnset() && !slices.Contains(sample(c, labelRows), "0")
 }
 
 // firstValue returns the value that a new row probably has in a column with these values.
-// values is the result of g.values. The guess is only offered in an answer, so the last resort may be a value that no row has.
-func (g *guess) firstValue(c *column, values []string) string {
+// values is the result of sampler.values. The guess is only offered in an answer, so the last resort may be a value that no row has.
+func (counts tally) firstValue(c *column, values []string) string {
 	switch initial := literals(c.Default); {
 	case initial != nil:
 		return initial[0]
 	case c.isInteger():
 		return "0"
-	case c.startsAsNull() && g.count(isOneOf(c, []string{event.Null})) > 0:
+	case c.startsAsNull() && counts.count(isOneOf(c, []string{event.Null})) > 0:
 		return event.Null
 	case values != nil: // of sampled values the rarest is last, and most rows are published
 		return values[len(values)-1]

@@ -11,8 +11,8 @@ import (
 
 // askStatus asks what the values of a status mean. A slot writes nothing, so it needs only the pending values.
 func (g *guess) askStatus(s *status) {
-	readings := g.statusReadings(s)
-	forSlot, forPolling := g.statusAnswers(s, readings)
+	readings := g.tally.statusReadings(s)
+	forSlot, forPolling := statusAnswers(g.sample, g.tally, s, readings)
 
 	if text := s.pendingQuestion(readings); text != "" {
 		g.forSlot = append(g.forSlot, config.Question{Key: "published", Text: text, Answers: forSlot})
@@ -44,9 +44,9 @@ func (s *status) pendingQuestion(readings [][]string) string {
 }
 
 // statusReadings returns the lists of pending values to offer.
-func (g *guess) statusReadings(s *status) (readings [][]string) {
+func (counts tally) statusReadings(s *status) (readings [][]string) {
 	if s.pending != nil {
-		return g.readings(s.column, s.at, s.pending)
+		return counts.readings(s.column, s.at, s.pending)
 	}
 	for _, v := range s.likelyPending() {
 		readings = append(readings, []string{v})
@@ -56,7 +56,7 @@ func (g *guess) statusReadings(s *status) (readings [][]string) {
 
 // statusAnswers returns the answers to offer for each source kind. Those for polling also say what becomes of a published row.
 // Each of readings is one possible list of pending values, and is not empty.
-func (g *guess) statusAnswers(s *status, readings [][]string) (forSlot, forPolling []config.Answer) {
+func statusAnswers(sample sampler, counts tally, s *status, readings [][]string) (forSlot, forPolling []config.Answer) {
 	offered := mostAnswers
 	if len(readings) > 1 { // the combinations would be too many
 		offered = 1
@@ -64,7 +64,7 @@ func (g *guess) statusAnswers(s *status, readings [][]string) (forSlot, forPolli
 
 	for _, pending := range readings {
 		m := mark{Column: s.Name, Pending: pending, Done: s.done, At: s.at.name()}
-		waits := g.waitsIf(s.column, pending)
+		waits := counts.waitsIf(s.column, pending)
 		forSlot = append(forSlot, config.Answer{Value: m, Meaning: waits})
 
 		for _, done := range atMost(s.likelyDone(pending), offered) {
@@ -79,7 +79,7 @@ func (g *guess) statusAnswers(s *status, readings [][]string) (forSlot, forPolli
 	}
 
 	if s.at != nil {
-		timeAlone := g.answerColumn(s.at)
+		timeAlone := answerColumn(sample, counts, s.at)
 		timeAlone.Meaning = s.Name + " does not matter, and " + timeAlone.Meaning
 		forSlot = append(forSlot, timeAlone)
 		forPolling = append(forPolling, timeAlone)
@@ -88,8 +88,8 @@ func (g *guess) statusAnswers(s *status, readings [][]string) (forSlot, forPolli
 }
 
 // waitsIf describes the answer that some values are the pending ones.
-func (g *guess) waitsIf(c *column, pending []string) string {
-	return fmt.Sprintf("a row waits if %s is %s (%s that)", c.Name, list(visible(pending)), rowsHave(g.count(isOneOf(c, pending))))
+func (counts tally) waitsIf(c *column, pending []string) string {
+	return fmt.Sprintf("a row waits if %s is %s (%s that)", c.Name, list(visible(pending)), rowsHave(counts.count(isOneOf(c, pending))))
 }
 
 // likelyPending returns the values to offer for pending rows: those that the table has, and then usual ones, up to mostAnswers. NULL is offered

@@ -22,7 +22,7 @@ func (g *guess) doubtExhausted() {
 
 	// outboxes[].only takes a list of values. If the exhausted rows have 3 or more attempts, [0, 1, 2] leaves them out.
 	lowest, rows := mostListed, 0
-	for _, r := range g.tally(outboxsql.Column(c.Name), outboxsql.And(g.pending(), condition), nil) {
+	for _, r := range g.tally(outboxsql.Column(c.Name), outboxsql.And(pendingSQL(g.t, g.mark), condition), nil) {
 		n, _ := strconv.Atoi(r.value)
 		lowest = min(lowest, n)
 		rows += r.rows
@@ -32,7 +32,7 @@ func (g *guess) doubtExhausted() {
 	}
 
 	values := distinct(below(lowest), nullOf(c))
-	if lowest > 0 && g.countPending(isNoneOf(c, values)) == rows { // all rows have one limit
+	if lowest > 0 && countPending(g.t, g.tally, g.mark, isNoneOf(c, values)) == rows { // all rows have one limit
 		g.doubt(c, values, c.Name+" has reached "+strconv.Itoa(lowest))
 		return
 	}
@@ -57,15 +57,15 @@ func (g *guess) exhausted() (c *column, condition string) {
 		most := outboxsql.Column(limit.Name)
 		return made, outboxsql.Column(made.Name) + " >= greatest(" + most + ", 1) AND " + most + " IS NOT NULL"
 	case made != nil && g.status == nil && len(g.only) == 0: // attempts alone, and no other column shows abandoned rows
-		return made, outboxsql.Column(made.Name) + " >= " + strconv.Itoa(g.likelyLimit(made))
+		return made, outboxsql.Column(made.Name) + " >= " + strconv.Itoa(likelyLimit(g.t, g.tally, g.mark, made))
 	}
 	return nil, ""
 }
 
 // likelyLimit returns the highest number of attempts that a pending row has, and at least fewestAttempts.
-func (g *guess) likelyLimit(made *column) int {
+func likelyLimit(t *relation, counts tally, m mark, made *column) int {
 	limit := fewestAttempts
-	for _, r := range g.tally(outboxsql.Column(made.Name), g.pending(), nil) {
+	for _, r := range counts(outboxsql.Column(made.Name), pendingSQL(t, m), nil) {
 		n, _ := strconv.Atoi(r.value)
 		limit = max(limit, n)
 	}

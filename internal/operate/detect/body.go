@@ -14,7 +14,7 @@ var bodyName = regexp.MustCompile(`^(payload|body|content|data|message|event|val
 
 // body decides what is published as the body, and names its content type.
 func (g *guess) body() {
-	g.joinStates()
+	joinStates(&g.Find, g.t, g.payload)
 	if c := g.t.named("contenttype datacontenttype mimetype", (*column).isText); c != nil {
 		g.extra["Content-Type"] = c.Name
 	}
@@ -29,14 +29,14 @@ func (g *guess) body() {
 }
 
 // joinStates is for a table that has the states before and after a change in place of a payload. The body gets both.
-func (g *guess) joinStates() {
-	before := g.t.named("databefore payloadbefore before olddata", (*column).isDocument)
-	after := g.t.named("dataafter payloadafter after newdata", (*column).isDocument)
+func joinStates(f *Find, r *relation, payload *column) {
+	before := r.named("databefore payloadbefore before olddata", (*column).isDocument)
+	after := r.named("dataafter payloadafter after newdata", (*column).isDocument)
 	if before == nil || after == nil {
 		return
 	}
-	if g.payload == before || g.payload == after {
-		g.propose("columns.payload", field{Columns: []string{before.Name, after.Name}})
+	if payload == before || payload == after {
+		f.propose("columns.payload", field{Columns: []string{before.Name, after.Name}})
 	}
 }
 

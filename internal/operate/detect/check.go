@@ -42,7 +42,7 @@ func (g *guess) runChecks(ctx context.Context, conn *pgx.Conn, checks ...func(co
 func (g *guess) checkEventType() {
 	specific := g.t.named("messagetype messagename msgtype", (*column).isText)
 	hasBoth := specific != nil && fold(g.eventType.name()) == "type"
-	ofFramework := g.Framework != "" || g.isBrighter()
+	ofFramework := g.Framework != "" || isBrighter(g.headers)
 	if !hasBoth || ofFramework {
 		return
 	}
@@ -138,7 +138,7 @@ func (g *guess) checkSeq(ctx context.Context, table *evidence.Table) error {
 		return err
 	}
 
-	if hasOtherOrder := g.created != nil || g.counter() != nil; hasOtherOrder {
+	if hasOtherOrder := g.created != nil || counterOf(g.t, g.id, g.created) != nil; hasOtherOrder {
 		g.seqFalls = true
 		g.note("Rows are not ordered by seq, because " + n.Doubt() + ".")
 	} else {

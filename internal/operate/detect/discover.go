@@ -111,7 +111,7 @@ func Outboxes(ctx context.Context, conn *pgx.Conn, schemas []string, named ...st
 	tellApart(taken)
 
 	for _, g := range taken {
-		g.findZone(ctx, conn)
+		findZone(ctx, &g.Find, g.created, g.due, conn)
 		if g.Kind == "feature" && lacksSRID(ctx, conn, g.Feature.Table, g.Feature.Geometry) {
 			g.ask(sridQuestion("feature.assume_srid", g.Feature.Table, g.Feature.Geometry))
 		}
@@ -140,7 +140,7 @@ func withinSchemas(taken []*guess, schemas []string) (rest []*guess, others []Sk
 
 // resemblesOutbox reports whether a table that was not recognized is worth a mention.
 func (g *guess) resemblesOutbox() bool {
-	return !g.hasOtherPurpose() && (g.t.holdsEvents() || g.Framework != "")
+	return !hasOtherPurpose(g.t, g.native, g.aggregateID) && (g.t.holdsEvents() || g.Framework != "")
 }
 
 func newGuess(ctx context.Context, conn *pgx.Conn, t *relation) *guess {
@@ -190,10 +190,10 @@ func (g *guess) recognize(ctx context.Context, conn *pgx.Conn, all []*relation, 
 	carriesEvents := g.payload != nil && g.hasAggregate()
 	switch {
 	case !carriesEvents && g.asFeature(all):
-		g.due = g.findDue()
+		g.due = findDue(g.t, g.tally, g.created)
 		g.mark = g.findMark()
 	case g.asEvent(requested):
-		g.suggestFeatures(all)
+		suggestFeatures(&g.Find, g.t, g.payload, all)
 		g.checkColumns(ctx, conn) // after asEvent, so that an event store stays one without its version
 		g.mapMessage()
 	default:
@@ -217,12 +217,12 @@ func (g *guess) recognize(ctx context.Context, conn *pgx.Conn, all []*relation, 
 // g.reject may be set.
 func (g *guess) asEvent(requested bool) bool {
 	f := frameworkOf(g.t)
-	ofFramework := f != nil && !g.hasOtherPurpose()
+	ofFramework := f != nil && !hasOtherPurpose(g.t, g.native, g.aggregateID)
 	if !requested && !g.mayBeOutbox() && !ofFramework {
 		return false
 	}
 
-	g.due = g.findDue()
+	g.due = findDue(g.t, g.tally, g.created)
 	g.mark = g.findMark()
 	switch {
 	case f != nil:

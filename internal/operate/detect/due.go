@@ -39,13 +39,13 @@ func IsFarAhead(c event.Column) string {
 
 // findDue returns the column that holds a row until its time, or nil. The time of the next attempt is one only if the application sets it:
 // a row that has never failed then waits for it.
-func (g *guess) findDue() *column {
-	if c := g.t.find(func(c *column) bool { return c.isTime() && c != g.created && dueName.MatchString(c.folded) }); c != nil {
+func findDue(r *relation, counts tally, created *column) *column {
+	if c := r.find(func(c *column) bool { return c.isTime() && c != created && dueName.MatchString(c.folded) }); c != nil {
 		return c
 	}
-	return g.t.find(func(c *column) bool {
+	return r.find(func(c *column) bool {
 		waits := IsFarAhead(event.Column{Name: c.Name, TypeOID: c.TypeOID})
-		return c.isTime() && retryName.MatchString(c.folded) && g.count(outboxsql.And(waits, "("+g.t.failed()+") IS NOT TRUE")) > 0
+		return c.isTime() && retryName.MatchString(c.folded) && counts.count(outboxsql.And(waits, "("+r.failed()+") IS NOT TRUE")) > 0
 	})
 }
 
@@ -57,7 +57,7 @@ func (g *guess) findWaitingRows() {
 	epoch := g.t.find(func(c *column) bool { return c.isInteger() && dueName.MatchString(c.folded) })
 
 	switch {
-	case g.due != nil && markIsAsked && g.mayBeMark(g.due): // such as publish_at
+	case g.due != nil && markIsAsked && mayBeMark(g.due): // such as publish_at
 		for _, questions := range [][]config.Question{g.forSlot, g.forPolling} {
 			if i := slices.IndexFunc(questions, asksMark); i >= 0 {
 				questions[i].Text += " With each answer, rows are published at once. If " + g.due.Name +

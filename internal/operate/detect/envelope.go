@@ -112,7 +112,7 @@ func (all objects) possibleBody() string {
 
 // unwrap maps the members of an envelope. Those that no part of the message takes become headers.
 func (g *guess) unwrap(all objects, e envelope) {
-	g.unwrapBody(all, e)
+	unwrapBody(&g.Find, g.payload, all, e)
 	g.routeByMember(e.topic)
 
 	rest := e.others
@@ -139,9 +139,9 @@ func (g *guess) unwrap(all objects, e envelope) {
 }
 
 // unwrapBody maps the body of an envelope, and says so.
-func (g *guess) unwrapBody(all objects, e envelope) {
-	body := g.payload.member(e.body, "")
-	text := "Column " + g.payload.Name + " holds envelopes: only " + e.body + " is published as the body"
+func unwrapBody(f *Find, payload *column, all objects, e envelope) {
+	body := payload.member(e.body, "")
+	text := "Column " + payload.Name + " holds envelopes: only " + e.body + " is published as the body"
 	switch {
 	case all.have(e.body, isEncodedContainer): // Go encodes bytes so
 		body.Decode = "base64"
@@ -150,13 +150,13 @@ func (g *guess) unwrapBody(all objects, e envelope) {
 		text += " (if it is base64, add decode: base64 to columns.payload)"
 	}
 
-	g.Keys["columns.payload"] = body
-	g.note(text + ", and " + e.topic + " is the topic. For the whole envelope, set columns.payload: " + g.payload.Name + ".")
+	f.Keys["columns.payload"] = body
+	f.note(text + ", and " + e.topic + " is the topic. For the whole envelope, set columns.payload: " + payload.Name + ".")
 }
 
 // forwarder unwraps the envelopes of Watermill's forwarder, if the table is one of its.
 func (g *guess) forwarder() {
-	if !g.isForwarder() {
+	if !isForwarder(g.t, g.sample, g.payload) {
 		g.noteNoRowSampled()
 		return
 	}
@@ -171,10 +171,10 @@ func (g *guess) forwarder() {
 }
 
 // isForwarder reports whether a table of Watermill holds the envelopes of its forwarder.
-func (g *guess) isForwarder() bool {
-	values := g.sample(g.payload, documentRows)
+func isForwarder(r *relation, sample sampler, payload *column) bool {
+	values := sample(payload, documentRows)
 	if len(values) == 0 { // the table is named after its topic, which is forwarder_topic by default
-		return strings.Contains(fold(g.t.bareName()), "forwarder")
+		return strings.Contains(fold(r.bareName()), "forwarder")
 	}
 	return most(values, func(v string) bool {
 		one := parseObjects([]string{v})
@@ -185,7 +185,7 @@ func (g *guess) isForwarder() bool {
 
 // noteNoRowSampled says so if there is no row that could show an envelope.
 func (g *guess) noteNoRowSampled() {
-	if !g.seesNoRow() {
+	if !seesNoRow(g.sample, g.id) {
 		return
 	}
 	why, when := "the table is empty", "it has a row"

@@ -18,7 +18,7 @@ func (g *guess) asFeature(all []*relation) bool {
 		if !ok || id.Unique {
 			continue
 		}
-		c := g.featureColumns(id.Name, stem)
+		c := featureColumns(g.t, g.payload, id.Name, stem)
 		named := event.Table{Name: t.Name, Kind: event.KindFeature, Columns: c}
 		if _, err := named.BindColumns(t.bindable()); err != nil || c.EventType == "" {
 			continue
@@ -37,7 +37,7 @@ func (g *guess) asFeature(all []*relation) bool {
 		g.created = t.column(c.CreatedAt)
 		g.version = t.column(c.FeatureVersion)
 		g.setFeature(c, *features)
-		g.askFeatures(id, all)
+		askFeatures(&g.Find, g.t, id, all)
 		if t.column("previous_place") == nil && t.column("previous_routing_key") == nil {
 			g.note("A feature that moves or is deleted sends no message to its old area. tidegate doctor prints the fix.")
 		}
@@ -47,10 +47,10 @@ func (g *guess) asFeature(all []*relation) bool {
 }
 
 // suggestFeatures is for a table without a payload that was taken on request, and that refers to a table with a geometry.
-func (g *guess) suggestFeatures(all []*relation) {
-	isWholeRow := g.payload.Name == ""
-	if id, _ := refersTo(g.t, all); id != nil && isWholeRow {
-		g.note("To publish the geometry that " + id.Name + " refers to, it needs kind: feature. Without --outbox, init drafts that entry and names what it lacks.")
+func suggestFeatures(f *Find, r *relation, payload *column, all []*relation) {
+	isWholeRow := payload.Name == ""
+	if id, _ := refersTo(r, all); id != nil && isWholeRow {
+		f.note("To publish the geometry that " + id.Name + " refers to, it needs kind: feature. Without --outbox, init drafts that entry and names what it lacks.")
 	}
 }
 
@@ -83,12 +83,11 @@ func (f *Find) setFeature(c event.Columns, features config.Feature) {
 
 // featureColumns guesses the columns of an outbox that refers to features by the column id. stem is parcel for parcel_id. A column that is
 // searched here and not found is "". The others keep their default names, which the table may lack.
-func (g *guess) featureColumns(id, stem string) event.Columns {
-	t := g.t
+func featureColumns(t *relation, payload *column, id, stem string) event.Columns {
 	c := event.DefaultColumns(event.KindFeature)
 	c.ID = t.first("id", "event_id", "seq")
 	c.FeatureID = id
-	c.FeatureVersion = g.featureVersion(stem)
+	c.FeatureVersion = featureVersion(t, payload, stem)
 	c.EventType = t.first("event_type", "type", "action", "operation")
 	c.RoutingKey = t.first("routing_key", "h3", "h3_cell", "cell")
 	c.SchemaVersion = t.first("schema_version")
@@ -102,14 +101,14 @@ func (r *relation) holdsEvents() bool {
 }
 
 // featureVersion returns the column with the feature's version, or "".
-func (g *guess) featureVersion(stem string) string {
+func featureVersion(r *relation, payload *column, stem string) string {
 	switch {
-	case !g.t.holdsEvents(): // a column that is only called version may be that of the row itself
-		return g.t.first(stem + "_version")
-	case g.payload != nil: // a revision may be that of the payload
-		return g.t.first(stem+"_version", "version")
+	case !r.holdsEvents(): // a column that is only called version may be that of the row itself
+		return r.first(stem + "_version")
+	case payload != nil: // a revision may be that of the payload
+		return r.first(stem+"_version", "version")
 	}
-	return g.t.first(stem+"_version", "version", stem+"_revision", "revision")
+	return r.first(stem+"_version", "version", stem+"_revision", "revision")
 }
 
 // featuresFor returns the features table that an outbox's column refers to: by its foreign key, else by capture triggers, else
@@ -172,16 +171,16 @@ func (r *relation) sharesSchema(other *relation) bool {
 
 // askFeatures asks before the outbox gets the features of another schema, which may be another tenant's. It does not ask if a foreign key or
 // capture triggers show the table, or if there is neither another such outbox nor another such table.
-func (g *guess) askFeatures(id *column, all []*relation) {
-	chosen := all[slices.IndexFunc(all, func(r *relation) bool { return r.Name == g.Feature.Table })]
-	if g.t.sharesSchema(chosen) || id.RefersTo == chosen.Name || chosen.capturedTo == g.Table {
+func askFeatures(find *Find, t *relation, id *column, all []*relation) {
+	chosen := all[slices.IndexFunc(all, func(r *relation) bool { return r.Name == find.Feature.Table })]
+	if t.sharesSchema(chosen) || id.RefersTo == chosen.Name || chosen.capturedTo == find.Table {
 		return
 	}
 
-	isRival := func(r *relation) bool { return r != g.t && r.holdsEvents() && r.column(id.Name) != nil }
+	isRival := func(r *relation) bool { return r != t && r.holdsEvents() && r.column(id.Name) != nil }
 	fitsKeys := func(r *relation) bool {
 		f := completeFeature(r, id)
-		return f != nil && slices.Equal(f.ID, g.Feature.ID) && f.Version == g.Feature.Version && f.Geometry == g.Feature.Geometry
+		return f != nil && slices.Equal(f.ID, find.Feature.ID) && f.Version == find.Feature.Version && f.Geometry == find.Feature.Geometry
 	}
 	namesakes := those(all, func(r *relation) bool { return r.bareName() == chosen.bareName() })
 	if len(namesakes) == 1 && !slices.ContainsFunc(all, isRival) {
@@ -193,12 +192,12 @@ func (g *guess) askFeatures(id *column, all []*relation) {
 		Text: "Which table has the features of " + id.Name + "? No foreign key shows it, and a table of another schema may be another tenant's. " +
 			"If it is none of these, write its name.",
 	}
-	for _, r := range slices.Concat(those(all, g.t.sharesSchema), namesakes) {
+	for _, r := range slices.Concat(those(all, t.sharesSchema), namesakes) {
 		if fitsKeys(r) && len(q.Answers) < mostAnswers {
 			q.Answers = append(q.Answers, config.Answer{Value: r.Name, Meaning: "events get their geometry from " + r.Name})
 		}
 	}
-	g.ask(q)
+	find.ask(q)
 }
 
 // pointsToFeatures reports whether a column of the table refers to another table that has a geometry, by foreign key or by name.

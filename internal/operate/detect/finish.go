@@ -30,10 +30,10 @@ func (g *guess) decidePublishing(all []*relation) {
 // may delete.
 func (g *guess) decideUnmarked(all []*relation) {
 	if unknown := those(g.t.columns, g.mayMark); len(unknown) > 0 && g.NotPolled == "" { // such as gesendet_am
-		g.askColumn(unknown)
+		askColumn(&g.Find, g.sample, g.tally, unknown)
 		return
 	}
-	if position := g.positionTable(all); position != "" { // such as outbox_offsets
+	if position := g.t.positionTable(all); position != "" { // such as outbox_offsets
 		g.hasPositionTable = true
 		g.NotPolled = cmp.Or(g.NotPolled, "its relay appears to keep its position in "+position+", so its rows must not be marked or deleted")
 		g.note("Table " + position + " appears to hold the offsets or deliveries of its relay, which tidegate does not read: " +
@@ -49,7 +49,7 @@ func (g *guess) decideUnmarked(all []*relation) {
 	case !g.t.isNamedOutbox(): // such as domain_events, which may be the application's history
 		g.NotPolled = "no column marks its published rows, and nothing shows that they may be deleted: add a column published_at timestamptz"
 	case g.t.named("deletedat", (*column).isUnsetTime) != nil: // its relay deletes rows, and the ORM turns that into a mark
-		g.mark = mark{Column: g.nameOf("deletedat")}
+		g.mark = mark{Column: g.t.nameOf("deletedat")}
 		g.setMark()
 	case g.t.called(attemptNames) != nil: // its relay tries a row until it can delete it
 		g.Deletes = true
@@ -57,9 +57,9 @@ func (g *guess) decideUnmarked(all []*relation) {
 }
 
 // positionTable returns the name of a table in which the outbox's relay appears to keep its position, or "".
-func (g *guess) positionTable(all []*relation) string {
+func (r *relation) positionTable(all []*relation) string {
 	for _, t := range all {
-		if t != g.t && (t.listsRowsOf(g.t) || t.holdsCursorOf(g.t)) {
+		if t != r && (t.listsRowsOf(r) || t.holdsCursorOf(r)) {
 			return t.Name
 		}
 	}
@@ -91,7 +91,7 @@ func (r *relation) holdsCursorOf(outbox *relation) bool {
 // mayMark reports whether a column has the name or the type of a mark, and a name that does not show another purpose.
 // The table's relay then probably keeps its rows.
 func (g *guess) mayMark(c *column) bool {
-	isDelay := c == g.due && !g.mayBeMark(c)
+	isDelay := c == g.due && !mayBeMark(c)
 	if c.Generated || g.hasPart(c) || isDelay {
 		return false
 	}
@@ -104,28 +104,28 @@ func (g *guess) mayMark(c *column) bool {
 	if written || modified || c.matches(notMarkName, deadName) {
 		return false
 	}
-	return c.isSwitch() || g.mayBeStatus(c)
+	return c.isSwitch() || mayBeStatus(&g.Find, g.t, g.sample, c)
 }
 
 // mayBeStatus reports whether a text or a number with an unknown name looks like the state of a row.
-func (g *guess) mayBeStatus(c *column) bool {
+func mayBeStatus(f *Find, r *relation, sample sampler, c *column) bool {
 	if !c.isKey() {
 		return false
 	}
 	if strings.HasSuffix(c.folded, "status") || strings.HasSuffix(c.folded, "state") { // such as kafka_status
 		return true
 	}
-	if c.Unique || g.Kind != "event" || c.matches(noStatusName, attemptName, lockName) {
+	if c.Unique || f.Kind != "event" || c.matches(noStatusName, attemptName, lockName) {
 		return false
 	}
 
 	const fewest, most = 2, 5 // values of a status
-	n := len(g.values(c))
+	n := len(sample.values(c))
 	hasFewValues := n >= fewest && n <= most
 	hasDefault := literals(c.Default) != nil && !c.Counted
-	inPartialIndex := len(g.t.terms(c)) > 0
+	inPartialIndex := len(r.terms(c)) > 0
 	return hasFewValues || hasDefault || inPartialIndex
 }
 
 // mayBeMark reports whether a column that is named like a delay, such as send_at, can also be the time at which a row was sent.
-func (g *guess) mayBeMark(c *column) bool { return c.isUnsetTime() && c.matches(eitherName) }
+func mayBeMark(c *column) bool { return c.isUnsetTime() && c.matches(eitherName) }

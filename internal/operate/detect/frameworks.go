@@ -49,7 +49,7 @@ func (g *guess) takeAsStore() {
 }
 
 // nameOf returns the table's spelling of a folded name.
-func (g *guess) nameOf(folded string) string { return g.t.called(folded).name() }
+func (r *relation) nameOf(folded string) string { return r.called(folded).name() }
 
 // private is for a framework whose bodies only it can read.
 func private(payload, what string) func(*guess) {
@@ -72,10 +72,10 @@ func axon5(g *guess) {
 }
 
 func dotnetCAP(g *guess) {
-	g.Keys["columns.payload"] = field{Column: g.nameOf("content"), Path: "Value", Decode: "none"}
-	g.Keys["columns.headers"] = field{Column: g.nameOf("content"), Path: "Headers"}
+	g.Keys["columns.payload"] = field{Column: g.t.nameOf("content"), Path: "Value", Decode: "none"}
+	g.Keys["columns.headers"] = field{Column: g.t.nameOf("content"), Path: "Headers"}
 	g.extra["Content-Type"] = field{Value: "application/json"}
-	g.mark = mark{Column: g.nameOf("statusname"), Pending: []string{"Scheduled"}, Done: "Succeeded", others: []string{"Delayed", "Queued", "Failed"}}
+	g.mark = mark{Column: g.t.nameOf("statusname"), Pending: []string{"Scheduled"}, Done: "Succeeded", others: []string{"Delayed", "Queued", "Failed"}}
 
 	const harm = "A slot publishes new Delayed rows at once, and polling leaves them out."
 	if slices.Contains(g.sample(g.t.called("statusname"), labelRows), "Delayed") {
@@ -87,7 +87,7 @@ func dotnetCAP(g *guess) {
 
 func debezium(g *guess) {
 	g.Keys["subject"] = "outbox.event.{aggregate_type}"
-	g.extra["id"], g.extra["type"] = g.nameOf("id"), g.nameOf("type")
+	g.extra["id"], g.extra["type"] = g.t.nameOf("id"), g.t.nameOf("type")
 	g.note("By default, Debezium's extension deletes each row in the transaction that inserts it. Only a slot sees such rows; set rows: deleted for them.")
 }
 
@@ -104,15 +104,15 @@ func eShop(g *guess) {
 }
 
 func eventuate(g *guess) {
-	g.Keys["columns.aggregate_id"] = field{Column: g.nameOf("headers"), Path: "PARTITION_ID", Default: anyAggregate}
-	g.Keys["columns.event_type"] = field{Column: g.nameOf("headers"), Path: "event-type", Default: anyEvent}
+	g.Keys["columns.aggregate_id"] = field{Column: g.t.nameOf("headers"), Path: "PARTITION_ID", Default: anyAggregate}
+	g.Keys["columns.event_type"] = field{Column: g.t.nameOf("headers"), Path: "event-type", Default: anyEvent}
 	if g.t.find((*column).isCounter) == nil {
-		g.Keys["order_by"] = g.nameOf("id") // it begins with the time
+		g.Keys["order_by"] = g.t.nameOf("id") // it begins with the time
 	}
 }
 
 func marten(g *guess) {
-	g.Keys["subject"] = "outbox.{column:" + g.nameOf("tenantid") + "}.{event_type}"
+	g.Keys["subject"] = "outbox.{column:" + g.t.nameOf("tenantid") + "}.{event_type}"
 	g.takeAsStore()
 	c := g.t.called("bdata")
 	if c == nil {
@@ -120,7 +120,7 @@ func marten(g *guess) {
 	}
 
 	harm := "Events with a binary serializer are published with the body {}, because Marten keeps their data in " + c.Name + "."
-	if g.payload != nil && g.count(isSet(c)) > 0 {
+	if g.payload != nil && g.tally.count(isSet(c)) > 0 {
 		g.confirm("columns.payload", "May events be published without their data? The table has such events. "+harm, g.payload.Name, "yes, their body is {}")
 	} else {
 		g.note(harm)
@@ -134,12 +134,12 @@ func massTransit(g *guess) {
 	if g.eventType == nil {
 		g.topic = g.t.called("destinationaddress")
 	}
-	g.note("The body is MassTransit's envelope. For the message alone, set columns.payload: {column: " + g.nameOf("body") + ", path: message}.")
+	g.note("The body is MassTransit's envelope. For the message alone, set columns.payload: {column: " + g.t.nameOf("body") + ", path: message}.")
 }
 
 func messageDB(g *guess) {
-	g.Keys["columns.aggregate_type"] = field{Column: g.nameOf("streamname"), Before: "-"}
-	g.Keys["columns.aggregate_id"] = field{Column: g.nameOf("streamname"), After: "-", Default: anyAggregate}
+	g.Keys["columns.aggregate_type"] = field{Column: g.t.nameOf("streamname"), Before: "-"}
+	g.Keys["columns.aggregate_id"] = field{Column: g.t.nameOf("streamname"), After: "-", Default: anyAggregate}
 	g.Keys["subject"] = "outbox.{aggregate_type}.{aggregate_id}"
 	g.takeAsStore()
 }
@@ -149,9 +149,9 @@ func symfony(g *guess) {
 	g.Deletes = true
 
 	g.aggregateID = g.t.called("queuename")
-	g.Keys["columns.event_type"] = field{Column: g.nameOf("headers"), Path: "type", Default: anyEvent}
-	g.Keys["order_by"] = []string{g.nameOf("availableat"), g.nameOf("id")}
-	g.extra["Content-Type"] = field{Column: g.nameOf("headers"), Path: "Content-Type"}
+	g.Keys["columns.event_type"] = field{Column: g.t.nameOf("headers"), Path: "type", Default: anyEvent}
+	g.Keys["order_by"] = []string{g.t.nameOf("availableat"), g.t.nameOf("id")}
+	g.extra["Content-Type"] = field{Column: g.t.nameOf("headers"), Path: "Content-Type"}
 	var own []string
 	if g.Streamed { // a question would stop a source that runs
 		own = []string{"outbox"}
@@ -162,13 +162,13 @@ func symfony(g *guess) {
 func watermill(g *guess) {
 	g.id = g.t.called("uuid")
 	g.Keys["columns.aggregate_type"] = field{Value: strings.TrimPrefix(g.t.bareName(), "watermill_")}
-	g.Keys["columns.event_type"] = field{Column: g.nameOf("metadata"), Path: "name", Default: anyEvent}
+	g.Keys["columns.event_type"] = field{Column: g.t.nameOf("metadata"), Path: "name", Default: anyEvent}
 	g.forwarder()
 	if c := g.t.called("transactionid"); c != nil {
-		g.Keys["order_by"] = []string{c.Name, g.nameOf("offset")}
+		g.Keys["order_by"] = []string{c.Name, g.t.nameOf("offset")}
 	}
 
-	g.mark = mark{Column: g.nameOf("acked")}
+	g.mark = mark{Column: g.t.nameOf("acked")}
 	if g.mark.Column == "" {
 		g.NotPolled = "its subscribers keep their offsets in another table, so its rows must not be marked or deleted"
 	}
@@ -184,7 +184,7 @@ func (g *guess) share(folded, pattern string, own []string) {
 	ours, others := those(values, isOurs), except(values, isOurs)
 
 	if len(ours) == 0 && own == nil {
-		g.askShare(c, others)
+		askShare(&g.Find, g.tally, c, others)
 		return
 	}
 	if len(ours) == 0 {
@@ -200,11 +200,11 @@ func (g *guess) share(folded, pattern string, own []string) {
 }
 
 // askShare asks which value of a column selects the rows to publish.
-func (g *guess) askShare(c *column, values []string) {
+func askShare(f *Find, counts tally, c *column, values []string) {
 	q := config.Question{Key: "only", Text: "Which " + c.Name + " is meant for other services? The application's own work must stay in the table."}
 	for _, v := range append(atMost(values, mostAnswers), "outbox") {
-		rows := g.count(isOneOf(c, []string{v}))
+		rows := counts.count(isOneOf(c, []string{v}))
 		q.Answers = append(q.Answers, config.Answer{Value: filter{c.Name: {v}}.value(), Meaning: v + " (" + rowsHave(rows) + " it)"})
 	}
-	g.ask(q)
+	f.ask(q)
 }

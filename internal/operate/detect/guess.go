@@ -33,23 +33,23 @@ type guess struct {
 }
 
 // hasOtherPurpose reports whether the table's name or columns are those of an inbox, archive, job queue, audit log or the like.
-func (g *guess) hasOtherPurpose() bool {
-	name := words(g.t.bareName())
+func hasOtherPurpose(r *relation, native bool, aggregateID *column) bool {
+	name := words(r.bareName())
 	switch {
 	case neverTable.MatchString(name): // such as outbox_archive
 		return true
 	case outboxTable.MatchString(name):
-		holdsMail := g.t.called("recipient toaddress toemail") != nil && g.aggregateID == nil
+		holdsMail := r.called("recipient toaddress toemail") != nil && aggregateID == nil
 		return holdsMail
-	case otherTable.MatchString(words(g.t.Name)): // such as audit_events
+	case otherTable.MatchString(words(r.Name)): // such as audit_events
 		return true
 	}
-	return !g.native && g.t.called(otherNames) != nil
+	return !native && r.called(otherNames) != nil
 }
 
 // mayBeOutbox reports whether the table is worth reading rows from.
 func (g *guess) mayBeOutbox() bool {
-	if g.id == nil || g.payload == nil || g.hasOtherPurpose() {
+	if g.id == nil || g.payload == nil || hasOtherPurpose(g.t, g.native, g.aggregateID) {
 		return false
 	}
 
@@ -67,7 +67,7 @@ func (g *guess) hasAggregate() bool {
 
 // isOutbox reports whether a table that may be an outbox shows that its rows are meant for others.
 func (g *guess) isOutbox() bool {
-	if g.t.isNamedOutbox() || g.native || g.marksOutward() {
+	if g.t.isNamedOutbox() || g.native || g.mark.isOutward() {
 		return true
 	}
 
@@ -78,8 +78,8 @@ func (g *guess) isOutbox() bool {
 	return domainEvents || relayedToBroker
 }
 
-func (g *guess) marksOutward() bool {
-	return outwardName.MatchString(fold(g.mark.Column + g.mark.Done + g.mark.At))
+func (m mark) isOutward() bool {
+	return outwardName.MatchString(fold(m.Column + m.Done + m.At))
 }
 
 // isStore reports whether the table is an event store: the application's state is built from its rows.

@@ -43,10 +43,10 @@ func (g *guess) rowHeaders() {
 }
 
 // contextHeaders makes headers of columns such as correlation_id and tenant_id.
-func (g *guess) contextHeaders() {
+func contextHeaders(r *relation, extra map[string]any) {
 	for name := range strings.FieldsSeq(contextNames) {
-		if c := g.t.named(name, (*column).isKey); c != nil && isHeaderName(c.Name) {
-			g.extra[c.Name] = c.Name
+		if c := r.named(name, (*column).isKey); c != nil && isHeaderName(c.Name) {
+			extra[c.Name] = c.Name
 		}
 	}
 }
@@ -79,25 +79,25 @@ func headersFit(values []string) bool {
 }
 
 // headersSource returns where the mapping takes the rows' headers from. Its Column is "" if there are none, or if they are unmapped.
-func (g *guess) headersSource() field {
-	switch chosen := g.Keys["columns.headers"].(type) {
+func headersSource(f *Find, headers *column) field {
+	switch chosen := f.Keys["columns.headers"].(type) {
 	case field:
 		return chosen
 	case string:
 		return field{Column: chosen}
 	}
-	return field{Column: g.headers.name()}
+	return field{Column: headers.name()}
 }
 
 // tryHeaders is for rows with headers that would get them parked, such as Nats-Msg-Id. It maps the usable headers one by one.
 // It runs after the other steps of mapMessage that fill g.extra, whose headers it keeps.
 func (g *guess) tryHeaders() {
-	from := g.headersSource()
+	from := headersSource(&g.Find, g.headers)
 	c := g.t.column(from.Column)
 	if c == nil {
 		return
 	}
-	values := g.sampleHeaders(c, from.Path)
+	values := g.sample.headers(c, from.Path)
 	strayRows := g.native && most(values, inflight.AcceptsHeaders) // the writers of our own layout know its rules
 	if strayRows || headersFit(values) {
 		return
@@ -108,7 +108,7 @@ func (g *guess) tryHeaders() {
 	for _, name := range memberNames(values) {
 		if !headerName.MatchString(name) || !inflight.AcceptsHeaders(`{"`+name+`": ""}`) {
 			refused = append(refused, name)
-		} else if !g.hasHeader(name) {
+		} else if !hasHeader(g.extra, name) {
 			header := c.member(name, "")
 			header.Path = strings.TrimPrefix(from.Path+"."+header.Path, ".")
 			g.extra[name] = header
@@ -123,9 +123,9 @@ func (g *guess) tryHeaders() {
 	g.note(text)
 }
 
-// sampleHeaders returns the sampled values of a column, or of one of their members if that is not "".
-func (g *guess) sampleHeaders(c *column, member string) (values []string) {
-	for _, v := range g.sample(c, documentRows) {
+// headers returns the sampled values of a column, or of one of their members if that is not "".
+func (sample sampler) headers(c *column, member string) (values []string) {
+	for _, v := range sample(c, documentRows) {
 		if member != "" {
 			v = string(membersOf(v)[member])
 		}
@@ -144,6 +144,6 @@ func memberNames(documents []string) []string {
 }
 
 // hasHeader reports whether the key headers has this name, in any case.
-func (g *guess) hasHeader(name string) bool {
-	return slices.ContainsFunc(slices.Collect(maps.Keys(g.extra)), func(other string) bool { return strings.EqualFold(name, other) })
+func hasHeader(extra map[string]any, name string) bool {
+	return slices.ContainsFunc(slices.Collect(maps.Keys(extra)), func(other string) bool { return strings.EqualFold(name, other) })
 }

@@ -69,7 +69,7 @@ func (g *guess) leaveOutByStatus(s *status) {
 	case s.hasNoDone() && slices.ContainsFunc(without(s.known, s.pending...), s.mayBeUnfinished):
 		g.doubt(c, distinct(s.pending, nullOf(c)), c.Name+" shows a failure or work in progress")
 	case s.hasNoDone(): // only pending and failed are allowed
-		g.restrict(c, distinct(s.pending, nullOf(c)), "its other values show failures or work in progress")
+		restrict(&g.Find, g.only, c, distinct(s.pending, nullOf(c)), "its other values show failures or work in progress")
 	case s.pending != nil && slices.ContainsFunc(s.known, isOtherState): // the old relay may try failed rows again
 		g.doubt(c, distinct(except(s.known, isOtherState), nullOf(c)), c.Name+" shows a failure")
 	}
@@ -81,31 +81,31 @@ func (g *guess) leaveOutBySwitch(c *column) {
 	case c.matches(deadName) && c.matches(domainName): // deleted or cancelled_at, which may describe the event's entity
 		g.doubt(c, unset(c), c.Name+" is set")
 	case c.matches(deadName): // dead_at
-		g.restrict(c, unset(c), "the old relay appears to give rows up with it")
-	case c.matches(failedName) && g.mayBeFinal(c): // failed_at
+		restrict(&g.Find, g.only, c, unset(c), "the old relay appears to give rows up with it")
+	case c.matches(failedName) && mayBeFinal(g.t, g.tally, g.mark, c): // failed_at
 		g.doubt(c, unset(c), c.Name+" is set")
 	}
 }
 
 // mayBeFinal reports whether nothing shows that the old relay tries a row again after it has set a column for a failure.
-func (g *guess) mayBeFinal(failed *column) bool {
-	if g.mark.Pending != nil || g.hasRelayIndex() { // the status or the index would show it
+func mayBeFinal(r *relation, counts tally, m mark, failed *column) bool {
+	if m.Pending != nil || hasRelayIndex(r, m) { // the status or the index would show it
 		return false
 	}
-	sentAfterFailure := g.count(outboxsql.And(g.done(), isSet(failed)))
+	sentAfterFailure := counts.count(outboxsql.And(doneSQL(r, m), isSet(failed)))
 	return sentAfterFailure == 0
 }
 
 // restrict publishes only the rows in which a column has one of some values.
-func (g *guess) restrict(c *column, values []string, because string) {
-	g.only[c.Name] = values
-	g.note("Only rows whose " + c.Name + " is " + list(values) + " are published, because " + because + ".")
+func restrict(f *Find, only filter, c *column, values []string, because string) {
+	only[c.Name] = values
+	f.note("Only rows whose " + c.Name + " is " + list(values) + " are published, because " + because + ".")
 }
 
 // doubt records that perhaps only the rows are to be published in which a column has one of some values. others describes the rest.
 func (g *guess) doubt(c *column, values []string, others string) {
 	g.doubtful[c.Name] = values
-	g.doubts = append(g.doubts, others+" ("+rowsHave(g.countPending(isNoneOf(c, values)))+" that)")
+	g.doubts = append(g.doubts, others+" ("+rowsHave(countPending(g.t, g.tally, g.mark, isNoneOf(c, values)))+" that)")
 }
 
 // askDoubts asks one question for all doubts, unless a framework has asked about the key only.

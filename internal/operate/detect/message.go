@@ -52,9 +52,9 @@ func (g *guess) hasPart(c *column) bool {
 }
 
 // propose sets a key, unless it is set.
-func (g *guess) propose(key string, value any) {
-	if g.Keys[key] == nil {
-		g.Keys[key] = value
+func (f *Find) propose(key string, value any) {
+	if f.Keys[key] == nil {
+		f.Keys[key] = value
 	}
 }
 
@@ -66,11 +66,11 @@ func (g *guess) mapMessage() {
 	g.body()
 	g.bodyHeaders()
 
-	g.checkCreatedUnit()
+	checkCreatedUnit(&g.Find, g.sample, g.created)
 	g.columns()
 	g.subject()
 
-	g.contextHeaders()
+	contextHeaders(g.t, g.extra)
 	g.tryHeaders()
 	if len(g.extra) > 0 {
 		g.Keys["headers"] = g.extra
@@ -89,9 +89,9 @@ func (g *guess) assignAction() {
 }
 
 // checkCreatedUnit is for a table whose creation time is an integer. It unmaps one that is not in milliseconds.
-func (g *guess) checkCreatedUnit() {
-	if g.created != nil && g.created.isInteger() && !most(g.sample(g.created, documentRows), inMillis) {
-		g.Keys["columns.created_at"] = ""
+func checkCreatedUnit(f *Find, sample sampler, created *column) {
+	if created != nil && created.isInteger() && !most(sample(created, documentRows), inMillis) {
+		f.Keys["columns.created_at"] = ""
 	}
 }
 
@@ -147,20 +147,20 @@ func (g *guess) needsNoKeys() bool {
 }
 
 // mapColumn names the column of a part, if the table has one, and its name is not the usual one.
-func (g *guess) mapColumn(part string, c *column, usual string) {
+func (f *Find) mapColumn(part string, c *column, usual string) {
 	if c != nil && c.Name != usual {
-		g.propose("columns."+part, c.Name)
+		f.propose("columns."+part, c.Name)
 	}
 }
 
 // mapPart maps a part that every message needs. otherwise is its value for rows that lack it.
-func (g *guess) mapPart(part string, c *column, otherwise string) {
+func (f *Find) mapPart(part string, c *column, otherwise string) {
 	switch {
 	case c == nil:
-		g.propose("columns."+part, field{Value: otherwise})
+		f.propose("columns."+part, field{Value: otherwise})
 	case c.NotNull:
-		g.mapColumn(part, c, part)
+		f.mapColumn(part, c, part)
 	default:
-		g.propose("columns."+part, field{Column: c.Name, Default: otherwise})
+		f.propose("columns."+part, field{Column: c.Name, Default: otherwise})
 	}
 }

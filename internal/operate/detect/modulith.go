@@ -22,7 +22,7 @@ var idMember = regexp.MustCompile(`^\w+(Id|ID|_id)$`)
 func modulith(g *guess) {
 	g.share("listenerid", "externaliz", modulithListeners)
 	// The rows show only the releases that have run so far. The filter must outlast an upgrade.
-	listener := g.nameOf("listenerid")
+	listener := g.t.nameOf("listenerid")
 	g.only[listener] = distinct(g.only[listener], modulithListeners)
 	body := g.t.called("serializedevent")
 	keys := slices.DeleteFunc(commonMembers(g.sample(body, documentRows)), func(name string) bool {
@@ -47,7 +47,7 @@ func (g *guess) modulithMark() mark {
 	ours := isOneOf(listener, g.only[listener.Name])
 	// The subquery looks beyond the sample: a row that it missed would be published again, or never.
 	exists := func(condition string) bool {
-		return g.count("EXISTS (SELECT FROM "+outboxsql.Quote(g.Table)+" AS t WHERE "+outboxsql.And(ours, condition)+")") > 0
+		return g.tally.count("EXISTS (SELECT FROM "+outboxsql.Quote(g.Table)+" AS t WHERE "+outboxsql.And(ours, condition)+")") > 0
 	}
 	m := mark{Column: state.Name, Pending: []string{"PUBLISHED", "PROCESSING", "FAILED", "RESUBMITTED"}, Done: "COMPLETED", At: date.Name}
 

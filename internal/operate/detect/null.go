@@ -25,12 +25,12 @@ func nullOf(c *column) []string {
 // settleNull sets a mark that has pending values, or asks whether NULL is one of them, or the value of unfinished rows.
 func (g *guess) settleNull() {
 	c := g.t.column(g.mark.Column)
-	readings := g.readings(c, g.t.column(g.mark.At), g.mark.Pending)
+	readings := g.tally.readings(c, g.t.column(g.mark.At), g.mark.Pending)
 	text := whichValues(c)
 	if len(readings) > 1 {
 		text = nullQuestion(c)
 	}
-	if left := g.unfinished(); len(left) > 0 {
+	if left := unfinishedValues(g.mark, g.status); len(left) > 0 {
 		readings = slices.Concat(withUnfinished(distinct(readings...), left), readings)
 		text += " There are rows with " + list(visible(left)) + ", which the old relay may not have finished."
 	}
@@ -44,7 +44,7 @@ func (g *guess) settleNull() {
 	for _, pending := range readings {
 		m := g.mark
 		m.Pending = pending
-		q.Answers = append(q.Answers, config.Answer{Value: m, Meaning: g.waitsIf(c, pending), Deletes: g.Deletes})
+		q.Answers = append(q.Answers, config.Answer{Value: m, Meaning: g.tally.waitsIf(c, pending), Deletes: g.Deletes})
 	}
 	g.ask(q)
 }
@@ -54,14 +54,14 @@ func (g *guess) settleNull() {
 //
 // Rows with NULL may be new, or older than the column. If they are new, a value such as "pending" may mean that a row was
 // sent. So there are several readings. Each reading is a complete list of pending values. There is at least one; with more, the user is asked.
-func (g *guess) readings(c, at *column, pending []string) [][]string {
+func (counts tally) readings(c, at *column, pending []string) [][]string {
 	if c.NotNull || slices.Contains(pending, event.Null) {
 		return [][]string{pending}
 	}
 
 	null := []string{event.Null}
 	both := distinct(pending, null)
-	nulls := g.total(outboxsql.Column(c.Name)+" IS NULL", at)
+	nulls := counts.total(outboxsql.Column(c.Name)+" IS NULL", at)
 	switch {
 	case nulls.hasUntimed() && c.startsAsNull(): // unsent rows have NULL, as new ones would
 		return [][]string{null, both, pending}

@@ -12,7 +12,7 @@ func (g *guess) setOrder() {
 		return
 	}
 
-	switch counter := g.counter(); {
+	switch counter := counterOf(g.t, g.id, g.created); {
 	case counter != nil: // such as global_position beside a uuid
 		g.Keys["order_by"] = counter.Name
 	case g.created == nil: // Debezium's outbox has only a uuid
@@ -30,21 +30,21 @@ func (g *guess) setOrder() {
 // hasDefaultOrder reports whether the column that orders rows without order_by is the best: seq, or else an integer id.
 // A table with a column seq is judged by that alone, because the default then ignores the id.
 func (g *guess) hasDefaultOrder() bool {
-	counter := g.counter()
+	counter := counterOf(g.t, g.id, g.created)
 	noOtherCounter := func(c *column) bool { return counter == nil || counter == c }
 
 	if seq := g.t.column(outboxsql.Seq); seq != nil {
 		mayGrow := noOtherCounter(seq) && !g.seqFalls
 		return seq.Counted || mayGrow
 	}
-	return g.idOrders() && noOtherCounter(g.id)
+	return idOrders(g.id, g.created) && noOtherCounter(g.id)
 }
 
-// counter returns the column that numbers all rows, or nil. An id counts only if idOrders.
-func (g *guess) counter() *column {
+// counterOf returns the column that numbers all rows, or nil. An id counts only if idOrders.
+func counterOf(r *relation, id, created *column) *column {
 	uniqueNumber := func(c *column) bool { return c.isInteger() && c.Unique }
-	c := cmp.Or(g.t.find((*column).isCounter), g.t.named(sequenceNames, uniqueNumber))
-	if c == g.id && !g.idOrders() {
+	c := cmp.Or(r.find((*column).isCounter), r.named(sequenceNames, uniqueNumber))
+	if c == id && !idOrders(id, created) {
 		return nil
 	}
 	return c
@@ -52,7 +52,7 @@ func (g *guess) counter() *column {
 
 // idOrders reports whether the id is taken to grow. One that the application assigns may come from a block or a range for each
 // instance, so a time is the better guess.
-func (g *guess) idOrders() bool { return g.id.isInteger() && (g.id.Counted || g.created == nil) }
+func idOrders(id, created *column) bool { return id.isInteger() && (id.Counted || created == nil) }
 
 // numbersEvents reports whether each event of an aggregate has a version of its own.
 func (g *guess) numbersEvents() bool {

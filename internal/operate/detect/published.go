@@ -53,7 +53,7 @@ func (g *guess) setMark() {
 
 	c := g.t.column(m.Column)
 	if m.Pending == nil && c.isInteger() {
-		g.checkUnit(c)
+		checkUnit(&g.Find, g.sample, g.created, c)
 	}
 
 	leftOut := "Polling and the first start leave out rows whose " + m.Column + " is "
@@ -86,34 +86,34 @@ func (f *Find) putMark(m mark) {
 }
 
 // checkUnit is for a mark that is an epoch. It rules out polling if the table counts time in another unit than polling writes.
-func (g *guess) checkUnit(c *column) {
-	times := g.sample(c, labelRows)
-	if len(times) == 0 && g.created != nil && g.created.isInteger() {
-		times = g.sample(g.created, documentRows)
+func checkUnit(f *Find, sample sampler, created, c *column) {
+	times := sample(c, labelRows)
+	if len(times) == 0 && created != nil && created.isInteger() {
+		times = sample(created, documentRows)
 	}
 	if !most(times, inMillis) {
-		g.NotPolled = "polling would write epoch milliseconds to " + c.Name + ", but the table uses another unit"
+		f.NotPolled = "polling would write epoch milliseconds to " + c.Name + ", but the table uses another unit"
 	}
 }
 
-// pending returns the condition for the rows that the mark shows as pending. Without a mark, that is every row.
-func (g *guess) pending() string {
-	c := g.t.column(g.mark.Column)
+// pendingSQL returns the condition for the rows that the mark shows as pending. Without a mark, that is every row.
+func pendingSQL(r *relation, m mark) string {
+	c := r.column(m.Column)
 	switch {
 	case c == nil:
 		return "true"
-	case g.mark.Pending != nil:
-		return isOneOf(c, g.mark.Pending)
+	case m.Pending != nil:
+		return isOneOf(c, m.Pending)
 	case c.isBool():
 		return outboxsql.Column(c.Name) + " IS NOT TRUE"
 	}
 	return isOneOf(c, []string{event.Null})
 }
 
-// done returns the condition for the rows that are not pending.
-func (g *guess) done() string { return "(" + g.pending() + ") IS NOT TRUE" }
+// doneSQL returns the condition for the rows that are not pending.
+func doneSQL(r *relation, m mark) string { return "(" + pendingSQL(r, m) + ") IS NOT TRUE" }
 
 // countPending returns the number of sampled rows that are pending and meet the conditions.
-func (g *guess) countPending(conditions ...string) int {
-	return g.count(outboxsql.And(append([]string{g.pending()}, conditions...)...))
+func countPending(r *relation, counts tally, m mark, conditions ...string) int {
+	return counts.count(outboxsql.And(append([]string{pendingSQL(r, m)}, conditions...)...))
 }

@@ -10,14 +10,14 @@ import (
 const mostAnswers = 3
 
 // ask adds a question that both source kinds need answered.
-func (g *guess) ask(q config.Question) {
-	g.forSlot = append(g.forSlot, q)
-	g.forPolling = append(g.forPolling, q)
+func (f *Find) ask(q config.Question) {
+	f.forSlot = append(f.forSlot, q)
+	f.forPolling = append(f.forPolling, q)
 }
 
 // confirm asks a question whose only answer accepts a harm. Its text names the way out, which is no value of the key.
-func (g *guess) confirm(key, text string, value any, meaning string) {
-	g.ask(config.Question{Key: key, Text: text, Answers: []config.Answer{{Value: value, Meaning: meaning}}})
+func (f *Find) confirm(key, text string, value any, meaning string) {
+	f.ask(config.Question{Key: key, Text: text, Answers: []config.Answer{{Value: value, Meaning: meaning}}})
 }
 
 // Answer sets the key of the first open question. It removes that question, which must exist, so call For first. a must be one of its Answers.

@@ -24,8 +24,8 @@ func (g *guess) isQueue() bool {
 }
 
 // hasOutboxQueue reports whether only selects nothing but queues that are named outbox.
-func (g *guess) hasOutboxQueue() bool {
-	queues := g.only[g.nameOf("queuename")]
+func hasOutboxQueue(r *relation, only filter) bool {
+	queues := only[r.nameOf("queuename")]
 	return queues != nil && every(queues, func(name string) bool { return outboxTable.MatchString(words(name)) })
 }
 
@@ -35,7 +35,7 @@ func withoutQueues(taken []*guess) (rest, queues []*guess) {
 	isQueue := func(g *guess) bool { return g.isQueue() && !g.Streamed && !g.Polled }
 	alone := !slices.ContainsFunc(taken, func(g *guess) bool { return !isQueue(g) })
 	for _, g := range taken {
-		if isQueue(g) && (!alone || !g.hasOutboxQueue()) {
+		if isQueue(g) && (!alone || !hasOutboxQueue(g.t, g.only)) {
 			queues = append(queues, g)
 		} else {
 			rest = append(rest, g)

@@ -3,25 +3,25 @@ package detect
 import "slices"
 
 // relayIndexes returns the terms of the partial indexes that select pending rows. Without a mark, every partial index does.
-func (g *guess) relayIndexes() [][]term {
-	c := g.t.column(g.mark.Column)
+func relayIndexes(r *relation, m mark) [][]term {
+	c := r.column(m.Column)
 	if c == nil {
-		return g.t.indexes()
+		return r.indexes()
 	}
 
 	selectsPending := func(t term) bool {
-		listsPending := !t.excludes && overlap(t.values, g.mark.Pending)
+		listsPending := !t.excludes && overlap(t.values, m.Pending)
 		return t.column == c && (t.isUnset() || listsPending)
 	}
-	return those(g.t.indexes(), func(terms []term) bool { return slices.ContainsFunc(terms, selectsPending) })
+	return those(r.indexes(), func(terms []term) bool { return slices.ContainsFunc(terms, selectsPending) })
 }
 
-func (g *guess) hasRelayIndex() bool { return g.mark.Column != "" && len(g.relayIndexes()) > 0 }
+func hasRelayIndex(r *relation, m mark) bool { return m.Column != "" && len(relayIndexes(r, m)) > 0 }
 
 // followIndex takes over the conditions that all of the old relay's indexes have besides the mark.
 // One that may only serve a query becomes a doubt. Without a mark, it takes only those about failures.
 func (g *guess) followIndex() {
-	for _, t := range commonTerms(g.relayIndexes()) {
+	for _, t := range commonTerms(relayIndexes(g.t, g.mark)) {
 		if !g.mayFilter(t) {
 			continue
 		}
@@ -30,9 +30,9 @@ func (g *guess) followIndex() {
 		c, marked := t.column, g.mark.Column != ""
 		switch {
 		case t.leavesOutFailed(): // dead_at IS NULL, or attempts < 5
-			g.restrict(c, t.values, because)
+			restrict(&g.Find, g.only, c, t.values, because)
 		case marked && t.isUnset(): // sent_at IS NULL AND paused_at IS NULL
-			g.restrict(c, t.values, because)
+			restrict(&g.Find, g.only, c, t.values, because)
 			g.holds = append(g.holds, c)
 		case marked && (c.isKey() || c.isBool()): // sent_at IS NULL AND region = 'eu', which may only serve one query
 			g.doubt(c, t.values, c.Name+" is not "+list(t.values)+", as an index requires")

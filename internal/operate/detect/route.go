@@ -16,8 +16,8 @@ func (g *guess) subject() {
 	}
 
 	switch {
-	case g.isFilled(g.topic): // rows for a broker
-		g.routeByTopic(g.topicToken())
+	case isFilled(g.sample, g.id, g.topic): // rows for a broker
+		routeByTopic(&g.Find, topicToken(g.sample, g.topic, g.headers))
 	case g.lacksAggregate:
 		g.Keys["subject"] = g.subjectByType()
 	case g.eventType.name() == "eventType": // it gets the default, like any other table with an aggregate
@@ -39,21 +39,21 @@ func (g *guess) subjectByType() string {
 }
 
 // isFilled reports whether the table has a column, and nothing shows that it is always NULL.
-func (g *guess) isFilled(c *column) bool {
+func isFilled(sample sampler, id, c *column) bool {
 	if c == nil {
 		return false
 	}
-	return c.NotNull || len(g.sample(c, documentRows)) > 0 || g.seesNoRow()
+	return c.NotNull || len(sample(c, documentRows)) > 0 || seesNoRow(sample, id)
 }
 
 // seesNoRow reports whether the table is empty, or its rows cannot be read.
-func (g *guess) seesNoRow() bool { return len(g.sample(g.id, 1)) == 0 }
+func seesNoRow(sample sampler, id *column) bool { return len(sample(id, 1)) == 0 }
 
 // hasEventType reports whether the rows have an event type, in a column or in a member that a sample has shown.
 func (g *guess) hasEventType() bool {
 	chosen, _ := g.Keys["columns.event_type"].(field)
 	isMember := chosen.Path != "" && g.Framework == ""
-	return g.isFilled(g.eventType) || isMember
+	return isFilled(g.sample, g.id, g.eventType) || isMember
 }
 
 // formerSubject returns the template that releases up to 0.6.0 gave a table with an aggregate and a column eventType. They
@@ -72,21 +72,20 @@ func (g *guess) formerSubject() string {
 }
 
 // topicToken returns the token for the topic's column. If a row can lack the topic, its event type takes the place.
-func (g *guess) topicToken() string {
-	c := g.topic
-	mayBeNull := !c.NotNull && !g.isBrighter() // Brighter allows NULL, but routes every message by its topic
-	if mayBeNull || strings.HasPrefix(c.Default, "''::") || slices.Contains(g.sample(c, documentRows), "") {
+func topicToken(sample sampler, c, headers *column) string {
+	mayBeNull := !c.NotNull && !isBrighter(headers) // Brighter allows NULL, but routes every message by its topic
+	if mayBeNull || strings.HasPrefix(c.Default, "''::") || slices.Contains(sample(c, documentRows), "") {
 		return "{topic:" + c.Name + "...}"
 	}
 	return "{column:" + c.Name + "...}"
 }
 
 // isBrighter reports whether the table is that of the framework Brighter.
-func (g *guess) isBrighter() bool { return g.headers != nil && g.headers.folded == "headerbag" }
+func isBrighter(headers *column) bool { return headers != nil && headers.folded == "headerbag" }
 
-func (g *guess) routeByTopic(token string) {
-	g.Keys["subject"] = "outbox." + token
-	g.note("Subjects begin with outbox. so that the stream takes every topic. For the topics alone, remove that from subject and set streams[].subjects.")
+func routeByTopic(f *Find, token string) {
+	f.Keys["subject"] = "outbox." + token
+	f.note("Subjects begin with outbox. so that the stream takes every topic. For the topics alone, remove that from subject and set streams[].subjects.")
 }
 
 // routeByMember routes by a topic in the payload. A subject cannot name a member, so a part that has no column carries it.
@@ -95,10 +94,10 @@ func (g *guess) routeByMember(name string) {
 	switch {
 	case g.eventType == nil:
 		g.Keys["columns.event_type"] = g.payload.member(name, anyEvent)
-		g.routeByTopic("{event_type...}")
+		routeByTopic(&g.Find, "{event_type...}")
 	case g.aggregateType == nil:
 		g.Keys["columns.aggregate_type"] = g.payload.member(name, g.t.bareName())
-		g.routeByTopic("{aggregate_type...}")
+		routeByTopic(&g.Find, "{aggregate_type...}")
 	default:
 		g.extra[fold(name)] = g.payload.member(name, "")
 		g.note("The subject names the aggregate, and the topic is in the header " + fold(name) + ".")

@@ -175,7 +175,7 @@ func isOutbox(ctx context.Context, conn *pgx.Conn, all []*relation, name string)
 		return false
 	}
 	g := newGuess(ctx, conn, all[i])
-	isTaken := g.recognize(ctx, conn, all, false) && (!g.isQueue() || g.hasOutboxQueue())
+	isTaken := g.recognize(ctx, conn, all, false) && (!g.isQueue() || hasOutboxQueue(g.t, g.only))
 	streamsEvents := g.Streamed && g.id != nil && g.payload != nil // recognize has found these columns
 	return isTaken || g.Polled || streamsEvents
 }

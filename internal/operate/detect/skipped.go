@@ -38,9 +38,9 @@ func (g *guess) skip(all []*relation) Skipped {
 		g.eventType.name(), g.aggregateType.name(), g.aggregateID.name(), g.created.name(), g.headers.name(), g.topic.name(),
 	}}
 	if id, features := refersTo(g.t, all); id != nil && len(g.Keys) == 0 {
-		g.draftFeatures(l, id, features)
+		draftFeatures(&g.Find, g.t, g.payload, l, id, features)
 	} else {
-		g.draftEvents(l)
+		draftEvents(&g.Find, g.id, g.payload, l)
 	}
 
 	if l.missing == nil { // it has all that is needed, but may have another purpose
@@ -56,21 +56,21 @@ func (g *guess) skip(all []*relation) Skipped {
 }
 
 // draftEvents sets the keys that an outbox with a payload needs.
-func (g *guess) draftEvents(l *checklist) {
-	g.propose("columns.id", l.need(g.id.name(), "columns.id"))
-	if g.Keys["columns.payload"] == nil {
-		g.Keys["columns.payload"] = l.need(g.payload.name(), "columns.payload")
+func draftEvents(f *Find, id, payload *column, l *checklist) {
+	f.propose("columns.id", l.need(id.name(), "columns.id"))
+	if f.Keys["columns.payload"] == nil {
+		f.Keys["columns.payload"] = l.need(payload.name(), "columns.payload")
 	}
 }
 
 // draftFeatures sets the keys that an outbox needs whose column id refers to a table of features.
-func (g *guess) draftFeatures(l *checklist, id *column, features *relation) {
+func draftFeatures(find *Find, r *relation, payload *column, l *checklist, id *column, features *relation) {
 	if features.Name == unknownTable {
 		l.missing = append(l.missing, "the key to a table of features (feature.table)")
 	}
 
 	stem, _ := id.stem()
-	c := g.featureColumns(id.Name, stem)
+	c := featureColumns(r, payload, id.Name, stem)
 	l.known = append(l.known, id.Name, c.RoutingKey, c.SchemaVersion)
 	c.ID = l.need(c.ID, "columns.id")
 	c.EventType = l.need(c.EventType, "columns.event_type")
@@ -81,7 +81,7 @@ func (g *guess) draftFeatures(l *checklist, id *column, features *relation) {
 	if f.ID == nil {
 		f.ID = []string{l.need("", "feature.id of "+features.Name)}
 	}
-	g.setFeature(c, f)
+	find.setFeature(c, f)
 }
 
 func (r *relation) columnNames() (names []string) {

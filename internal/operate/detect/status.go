@@ -44,30 +44,30 @@ func (g *guess) actsAsStatus(c *column) bool {
 	}
 
 	// The other signs are weak, and count only if the table has no other mark.
-	if c.matches(markName) || g.timeMark() != nil || g.flag().Column != "" {
+	if c.matches(markName) || timeMark(g.t, g.created) != nil || g.t.flag().Column != "" {
 		return false
 	}
 	if initial != nil && selectsValue(g.t.terms(c), initial[0]) { // an index of new rows
 		return true
 	}
-	return c.isText() && among(g.values(c), pendingLabels+" "+doneLabels) != nil
+	return c.isText() && among(g.sample.values(c), pendingLabels+" "+doneLabels) != nil
 }
 
 // values returns the values of a column that the catalog or a row has.
-func (g *guess) values(c *column) []string {
-	return distinct(literals(c.Default), c.Labels, literals(c.Checks), g.sample(c, documentRows))
+func (sample sampler) values(c *column) []string {
+	return distinct(literals(c.Default), c.Labels, literals(c.Checks), sample(c, documentRows))
 }
 
 // readStatus finds out what the values of a status mean, from its default, its allowed values, partial indexes and rows.
-func (g *guess) readStatus(c, at *column) *status {
+func readStatus(table *relation, counts tally, due, c, at *column) *status {
 	s := &status{
 		column:      c,
 		at:          at,
 		initial:     literals(c.Default),
 		allowed:     c.Labels,
-		rows:        g.tally(outboxsql.Column(c.Name), "true", at),
-		terms:       g.t.terms(c),
-		showsErrors: g.t.has(func(c *column) bool { return c.matches(errorName) }),
+		rows:        counts(outboxsql.Column(c.Name), "true", at),
+		terms:       table.terms(c),
+		showsErrors: table.has(func(c *column) bool { return c.matches(errorName) }),
 	}
 	if s.allowed == nil && strings.Contains(c.Checks, " = ") { // a list of values, and no range
 		s.allowed = literals(c.Checks)
@@ -82,7 +82,7 @@ func (g *guess) readStatus(c, at *column) *status {
 	}
 	s.known = without(distinct(known), event.Null)
 
-	s.pending = s.findPending(g.due != nil)
+	s.pending = s.findPending(due != nil)
 	s.done = s.findDone()
 	return s
 }

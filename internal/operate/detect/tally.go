@@ -91,15 +91,15 @@ func (r *relation) failed() string {
 }
 
 // total returns the sampled rows that meet a condition, as one group. at is the time of publication, or nil.
-func (g *guess) total(where string, at *column) group {
-	if groups := g.tally("1", where, at); len(groups) > 0 {
+func (counts tally) total(where string, at *column) group {
+	if groups := counts("1", where, at); len(groups) > 0 {
 		return groups[0]
 	}
 	return group{}
 }
 
 // count returns the number of sampled rows that meet a condition. It is also 0 if the rows cannot be read.
-func (g *guess) count(where string) int { return g.total(where, nil).rows }
+func (counts tally) count(where string) int { return counts.total(where, nil).rows }
 
 // readRows runs a query with a time limit, in a transaction that cannot write.
 func readRows(ctx context.Context, conn *pgx.Conn, sql string, each func(decoder.Tuple)) error {

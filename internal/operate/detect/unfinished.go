@@ -6,13 +6,12 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/config"
 )
 
-// unfinished returns the values, such as processing or failed, that the mark would leave out although their rows may still have to be sent.
-func (g *guess) unfinished() []string {
-	s := g.status
-	if s == nil || s.Name != g.mark.Column {
+// unfinishedValues returns the values, such as processing or failed, that the mark would leave out although their rows may still have to be sent.
+func unfinishedValues(m mark, s *status) []string {
+	if s == nil || s.Name != m.Column {
 		return nil
 	}
-	return those(g.mark.others, s.mayBeUnfinished)
+	return those(m.others, s.mayBeUnfinished)
 }
 
 // mayBeUnfinished reports whether sampled rows have a value, and nothing shows that they were sent, given up, or are held by the application.
@@ -45,7 +44,7 @@ func withUnfinished(pending, unfinished []string) [][]string {
 // askSlotAboutUnfinished is for a status whose value for published rows is unknown. If rows have only one unknown value, it is taken for that.
 // Polling needs no such question, because the answers about that value also name the pending ones.
 func (g *guess) askSlotAboutUnfinished(s *status) {
-	left := g.unfinished()
+	left := unfinishedValues(g.mark, g.status)
 	if unknown := except(left, isOtherState); len(unknown) == 1 {
 		left = without(left, unknown...)
 	}
@@ -54,7 +53,7 @@ func (g *guess) askSlotAboutUnfinished(s *status) {
 	}
 
 	// One of the values may mean published, so the answer that adds none comes first.
-	answers, _ := g.statusAnswers(s, slices.Concat([][]string{g.mark.Pending}, withUnfinished(g.mark.Pending, left)))
+	answers, _ := statusAnswers(g.sample, g.tally, s, slices.Concat([][]string{g.mark.Pending}, withUnfinished(g.mark.Pending, left)))
 	text := whichValues(s.column) + " There are rows with " + list(visible(left)) + ", which the old relay may not have finished."
 	g.forSlot = append(g.forSlot, config.Question{Key: "published", Text: text, Answers: answers})
 }

@@ -192,27 +192,27 @@ func (t Times) isReadIn(ctx context.Context, conn *pgx.Conn, zone string) (same 
 
 // findZone sets time_zone if the table shows another zone than the server's, and otherwise notes a doubt.
 // If the zone decides when rows are due, and the table does not prove one, polling asks.
-func (g *guess) findZone(ctx context.Context, conn *pgx.Conn) {
-	d, err := Times{Table: g.Table, Due: g.Due, Created: g.created.name()}.Doubt(ctx, conn)
+func findZone(ctx context.Context, f *Find, created, due *column, conn *pgx.Conn) {
+	d, err := Times{Table: f.Table, Due: f.Due, Created: created.name()}.Doubt(ctx, conn)
 	if err != nil {
-		g.noteFailure("Its time zone was not checked", err)
+		f.noteFailure("Its time zone was not checked", err)
 	}
 	if d == nil {
 		return
 	}
 
 	isProven := d.Zone != "" && !d.guessed
-	if g.Due != "" && g.due.Type == "timestamp" && !isProven {
-		g.forPolling = append(g.forPolling, zoneQuestion(ctx, conn, d))
+	if f.Due != "" && due.Type == "timestamp" && !isProven {
+		f.forPolling = append(f.forPolling, zoneQuestion(ctx, conn, d))
 	}
 	switch {
 	case d.Zone != "":
-		g.Keys["time_zone"] = d.Zone
-		g.note("Check time_zone: without it, " + d.Seen + ".")
+		f.Keys["time_zone"] = d.Zone
+		f.note("Check time_zone: without it, " + d.Seen + ".")
 	case d.Minor:
-		g.note(d.Seen + ". Set time_zone to " + d.Value() + ".")
+		f.note(d.Seen + ". Set time_zone to " + d.Value() + ".")
 	case !d.Unclear:
-		g.note("Set time_zone to " + d.Value() + ": " + d.Seen + ".")
+		f.note("Set time_zone to " + d.Value() + ": " + d.Seen + ".")
 	}
 }
 
