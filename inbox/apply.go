@@ -178,7 +178,7 @@ func (s *session) idleTimeout() string { return strconv.FormatInt(s.cfg.Timeout.
 // back, and returns a *failure. A failed commit may have succeeded, so it is transient: the next claim finds out. Nothing is transient once
 // ctx has ended, so a handler that timed out is not repeated at once.
 func (s *session) handle(ctx context.Context, tx transaction, events []*Event, commit func(context.Context) error) error {
-	fresh, err := s.withoutStale(ctx, tx, events)
+	fresh, err := withoutStale(ctx, tx, s.cfg, events)
 	if err == nil && len(fresh) > 0 {
 		err = s.call(ctx, tx, fresh)
 	}
@@ -196,21 +196,21 @@ func (s *session) handle(ctx context.Context, tx transaction, events []*Event, c
 		return &failure{err: err, transient: transient}
 	}
 	s.stats.stale.Add(uint64(len(events) - len(fresh)))
-	s.countHandled(fresh...)
+	s.stats.countHandled(fresh...)
 	return nil
 }
 
-func (s *session) countHandled(events ...*Event) {
-	s.stats.handled.Add(uint64(len(events)))
+func (s *stats) countHandled(events ...*Event) {
+	s.handled.Add(uint64(len(events)))
 	if n := len(events); n > 0 && !events[n-1].CommittedAt.IsZero() {
-		s.stats.delay.Store(int64(time.Since(events[n-1].CommittedAt)))
+		s.delay.Store(int64(time.Since(events[n-1].CommittedAt)))
 	}
 }
 
 // withoutStale returns the events without those that follow a later version of their aggregate, and remembers the versions. It writes them
 // in tx, so a rollback undoes that. An event without a version, or with the same one, is never stale.
-func (s *session) withoutStale(ctx context.Context, tx transaction, events []*Event) ([]*Event, error) {
-	if !s.cfg.DiscardStale {
+func withoutStale(ctx context.Context, tx transaction, cfg Config, events []*Event) ([]*Event, error) {
+	if !cfg.DiscardStale {
 		return events, nil
 	}
 
@@ -226,12 +226,12 @@ func (s *session) withoutStale(ctx context.Context, tx transaction, events []*Ev
 	}
 
 	var applied map[string]int64
-	if err := tx.row(ctx, []any{fromJSON{&applied}}, versionSQL, s.cfg.Name, toJSON(highest)); err != nil {
+	if err := tx.row(ctx, []any{fromJSON{&applied}}, versionSQL, cfg.Name, toJSON(highest)); err != nil {
 		return nil, err
 	}
 	for _, e := range events {
 		if e.Version != 0 {
-			if version, known := applied[e.aggregate]; known && e.Version < version && s.mayBeStale(e) {
+			if version, known := applied[e.aggregate]; known && e.Version < version && mayBeStale(cfg.VersionsRestart, e) {
 				continue
 			}
 			applied[e.aggregate] = e.Version
@@ -239,15 +239,15 @@ func (s *session) withoutStale(ctx context.Context, tx transaction, events []*Ev
 		fresh = append(fresh, e)
 	}
 
-	if s.cfg.VersionsRestart {
-		return fresh, tx.row(ctx, []any{new(int64)}, restartSQL, s.cfg.Name, toJSON(applied))
+	if cfg.VersionsRestart {
+		return fresh, tx.row(ctx, []any{new(int64)}, restartSQL, cfg.Name, toJSON(applied))
 	}
 	return fresh, nil
 }
 
 // mayBeStale reports whether an event with a lower version than the last one is an old event, and not the beginning of new versions.
-func (s *session) mayBeStale(e *Event) bool {
-	return !s.cfg.VersionsRestart || e.Late == "repair" || e.Late == "replay"
+func mayBeStale(versionsRestart bool, e *Event) bool {
+	return !versionsRestart || e.Late == "repair" || e.Late == "replay"
 }
 
 // call calls the handler. A panic is a failure like any other: it must not end the application, again after each restart.
@@ -367,7 +367,7 @@ func (s *session) release(ctx context.Context, l *lane) (more bool) {
 		e := parkedEvent(row)
 		events := []*Event{e}
 		if l.extra > 0 && attempts == 0 && e.Marker == "" {
-			events, err = s.takeMore(limited, tx, l, e)
+			events, err = takeMore(limited, tx, s.cfg.Name, l, e)
 		}
 		if err == nil {
 			err = s.handle(limited, tx, events, tx.commit)

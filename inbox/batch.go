@@ -192,9 +192,9 @@ func (s *session) parkAll(ctx context.Context, events []*Event, chosen func(*Eve
 }
 
 // takeMore returns first, which tx has taken from a parked lane, with events that wait behind it. An error ends tx.
-func (s *session) takeMore(ctx context.Context, tx transaction, l *lane, first *Event) ([]*Event, error) {
+func takeMore(ctx context.Context, tx transaction, consumer string, l *lane, first *Event) ([]*Event, error) {
 	var rows []batchRow
-	if err := tx.row(ctx, []any{fromJSON{&rows}}, takeMoreSQL, s.cfg.Name, l.aggregate, first.markers, l.extra, batchBytes-first.size); err != nil {
+	if err := tx.row(ctx, []any{fromJSON{&rows}}, takeMoreSQL, consumer, l.aggregate, first.markers, l.extra, batchBytes-first.size); err != nil {
 		_ = tx.rollback(ctx) // err is the cause
 		return nil, err
 	}

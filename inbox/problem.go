@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
 )
 
 const notRunning = "not running"
@@ -37,8 +38,8 @@ func (c *Consumer) problem() string {
 }
 
 // triesAgain reports whether another session will follow one that ends now.
-func (c *Consumer) triesAgain(ctx context.Context) bool {
-	return !ended(ctx) && !c.js.Conn().IsClosed()
+func triesAgain(ctx context.Context, js jetstream.JetStream) bool {
+	return !ended(ctx) && !js.Conn().IsClosed()
 }
 
 // watchConnection returns an error when the NATS connection is closed for good, or nil when ctx ends. A standby sends nothing, so no

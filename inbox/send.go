@@ -15,7 +15,7 @@ import (
 // An event is sent only after the one before it, of the same aggregate, is recorded as accepted. Every write needs the lease. An
 // instance that has lost it may still complete a request, and its successor repeats that one, so the application must skip repeats.
 type sender struct {
-	*session
+	session *session
 	// starting ends when no further request may begin, and handling when those under way are abandoned.
 	starting, handling context.Context //nolint:containedctx // they are the session's, and no call's
 
@@ -71,7 +71,7 @@ func (s *sender) dispatch(start func(func() error)) error {
 	}
 	for {
 		select {
-		case l := <-s.queue.ready:
+		case l := <-s.session.queue.ready:
 			if l.parked {
 				start(func() error { return s.releaseLane(l) })
 			} else {
@@ -85,7 +85,7 @@ func (s *sender) dispatch(start func(func() error)) error {
 
 // sendLane finishes the first events of a lane, and hands the lane back. After an error it keeps the lane, because the session ends.
 func (s *sender) sendLane(l *lane) error {
-	events := s.queue.peek(l, checkAtOnce)
+	events := s.session.queue.peek(l, checkAtOnce)
 	skipped, err := s.checks.do(events...)
 	if err != nil {
 		return err
@@ -104,19 +104,19 @@ func (s *sender) sendLane(l *lane) error {
 		switch {
 		case isSkipped(e):
 		case sent[e.key]:
-			s.stats.duplicates.Add(1)
+			s.session.stats.duplicates.Add(1)
 		default:
 			if parked, err = s.send(e); err != nil {
 				return err
 			}
 			sent[e.key] = true
 		}
-		s.queue.advance(l)
+		s.session.queue.advance(l)
 		if parked { // The others are checked again, and wait behind it.
 			break
 		}
 	}
-	s.queue.finishFirst(l, 0)
+	s.session.queue.finishFirst(l, 0)
 	return nil
 }
 
@@ -140,7 +140,7 @@ func (s *sender) send(e *Event) (parked bool, err error) {
 			_, err := s.records.do(e)
 			return false, err
 		case result.Outcome == receiver.Failed:
-			return true, s.retryStatement(e, func() error { return s.park(s.handling, e, failureOf(result)) })
+			return true, s.retryStatement(e, func() error { return s.session.park(s.handling, e, failureOf(result)) })
 		case result.Outcome == receiver.Aside, result.Outcome == receiver.Refused && s.refusalsFillMemory():
 			return true, s.retryStatement(e, func() error { return s.setAside(e, result) })
 		}
@@ -156,7 +156,7 @@ func (s *sender) send(e *Event) (parked bool, err error) {
 func (s *sender) attempt(e *Event) (receiver.Result, error) {
 	aside := receiver.Result{Outcome: receiver.Aside}
 	// After an outage every event is old, although its aggregate is not slow.
-	if s.blocksReading(e) && time.Since(*s.waitedAt.Load()) > s.maxBlocking {
+	if s.session.blocksReading(e) && time.Since(*s.waitedAt.Load()) > s.session.maxBlocking {
 		return aside, nil
 	}
 
@@ -174,12 +174,12 @@ func (s *sender) attempt(e *Event) (receiver.Result, error) {
 // request. The caller must use it with Send, or Cancel it.
 func (s *sender) await(key string) (receiver.Turn, error) {
 	for {
-		turn, err := s.receiver.Await(s.starting, key)
-		if err != nil || time.Since(*s.leasedAt.Load()) < s.expiry {
+		turn, err := s.session.receiver.Await(s.starting, key)
+		if err != nil || time.Since(*s.leasedAt.Load()) < s.session.expiry {
 			return turn, err
 		}
 		turn.Cancel()
-		if !wait(s.starting, s.beat) {
+		if !wait(s.starting, s.session.beat) {
 			return nil, s.starting.Err()
 		}
 	}
@@ -192,8 +192,8 @@ func (s *sender) request(turn receiver.Turn, e *Event) (receiver.Result, error) 
 
 // refusalsFillMemory reports whether the application refuses all events in memory, but might accept those that cannot be read meanwhile.
 func (s *sender) refusalsFillMemory() bool {
-	w := s.receiver.Waiting()
-	return w.Cause != "" && time.Since(w.Since) > s.maxBlocking && s.queue.isFull()
+	w := s.session.receiver.Waiting()
+	return w.Cause != "" && time.Since(w.Since) > s.session.maxBlocking && s.session.queue.isFull()
 }
 
 // setAside parks an event without counting an attempt.
@@ -202,7 +202,7 @@ func (s *sender) setAside(e *Event, result receiver.Result) error {
 	if result.Outcome == receiver.Aside && result.Reason != "" {
 		cause = failureOf(result).err
 	}
-	_, err := s.parkAs(s.handling, e, 0, cause, float64(result.After.Milliseconds()))
+	_, err := s.session.parkAs(s.handling, e, 0, cause, float64(result.After.Milliseconds()))
 	return err
 }
 
@@ -221,9 +221,9 @@ func (s *sender) parkWaiting(events []*Event, chosen func(*Event) bool) error {
 	}
 
 	return s.retryStatement(distinct[0], func() error {
-		ctx, cancel := context.WithTimeout(s.handling, s.cfg.Timeout)
+		ctx, cancel := context.WithTimeout(s.handling, s.session.cfg.Timeout)
 		defer cancel()
-		_, err := s.parkAll(ctx, distinct, chosen)
+		_, err := s.session.parkAll(ctx, distinct, chosen)
 		return err
 	})
 }
@@ -246,7 +246,7 @@ func (s *sender) recordAll(events []*Event) (struct{}, error) {
 	}
 	err := s.runUnderLease(events[0], nil, recordSQL, toJSON(keys))
 	if err == nil {
-		s.countHandled(events...)
+		s.session.stats.countHandled(events...)
 	}
 	return struct{}{}, err
 }
@@ -256,7 +256,7 @@ func (s *sender) recordAll(events []*Event) (struct{}, error) {
 func (s *sender) runUnderLease(e *Event, dest []any, text string, args ...any) error {
 	var leased bool
 	dest = append([]any{&leased}, dest...)
-	args = append([]any{s.cfg.Name, s.lease.holder}, args...)
+	args = append([]any{s.session.cfg.Name, s.session.lease.holder}, args...)
 
 	err := s.retryStatement(e, func() error { return s.statement(dest, text, args...) })
 	if err == nil && !leased {
@@ -266,15 +266,15 @@ func (s *sender) runUnderLease(e *Event, dest []any, text string, args ...any) e
 }
 
 func (s *sender) statement(dest []any, text string, args ...any) error {
-	ctx, cancel := context.WithTimeout(s.handling, s.cfg.Timeout)
+	ctx, cancel := context.WithTimeout(s.handling, s.session.cfg.Timeout)
 	defer cancel()
-	if store, ok := s.store.(*pgxStore); ok {
+	if store, ok := s.session.store.(*pgxStore); ok {
 		return store.statement(ctx, dest, text, args...)
 	}
-	return query(ctx, s.store, dest, text, args...)
+	return query(ctx, s.session.store, dest, text, args...)
 }
 
 // retryStatement repeats a statement about e for as long as that may help.
 func (s *sender) retryStatement(e *Event, statement func() error) error {
-	return s.repeat(s.handling, e, statement(), statement)
+	return s.session.repeat(s.handling, e, statement(), statement)
 }

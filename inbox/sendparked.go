@@ -38,7 +38,7 @@ func (s *sender) releaseLane(l *lane) error {
 	if err != nil && !errors.Is(err, sql.ErrNoRows) {
 		return err
 	}
-	s.queue.released(l, accepted)
+	s.session.queue.released(l, accepted)
 	return nil
 }
 
@@ -64,7 +64,7 @@ func (s *sender) sendParked(aggregate string) (accepted bool, err error) {
 	defer s.sending.Delete(aggregate)
 	var attempts int
 	row := batchRow{Aggregate: aggregate}
-	err = s.statement([]any{&row.ID, &row.Subject, &row.Headers, &row.Body, &attempts}, markSQL, s.cfg.Name, aggregate, s.lease.holder, id)
+	err = s.statement([]any{&row.ID, &row.Subject, &row.Headers, &row.Body, &attempts}, markSQL, s.session.cfg.Name, aggregate, s.session.lease.holder, id)
 	if err != nil {
 		turn.Cancel()
 		return false, err
@@ -82,7 +82,7 @@ func (s *sender) sendParked(aggregate string) (accepted bool, err error) {
 	if err := s.runUnderLease(e, nil, deliveredSQL, aggregate, id); err != nil {
 		return false, err
 	}
-	s.countHandled(e)
+	s.session.stats.countHandled(e)
 	return true, nil
 }
 
@@ -94,7 +94,7 @@ func (s *sender) nextParked(aggregate string) (id int64, key string, err error) 
 		return 0, "", s.starting.Err()
 	}
 
-	err = s.statement([]any{&id, &key}, nextParkedSQL, s.cfg.Name, aggregate, s.lease.holder)
+	err = s.statement([]any{&id, &key}, nextParkedSQL, s.session.cfg.Name, aggregate, s.session.lease.holder)
 	return id, key, err
 }
 
@@ -104,7 +104,7 @@ func (s *sender) postpone(e *Event, id int64, attempts int, result receiver.Resu
 	failed := failureOf(result)
 	var reason any
 	if result.Outcome != receiver.Later && result.Reason != "" {
-		if reason, err = s.errorText(s.handling, failed.err); err != nil {
+		if reason, err = s.session.errorText(s.handling, failed.err); err != nil {
 			return err
 		}
 	}
@@ -114,10 +114,10 @@ func (s *sender) postpone(e *Event, id int64, attempts int, result receiver.Resu
 	}
 
 	attempts++
-	pause := s.retryDelay(attempts)
+	pause := s.session.retryDelay(attempts)
 	if err := s.runUnderLease(e, nil, postponeSQL, e.aggregate, id, attempts, reason, pause); err != nil {
 		return err
 	}
-	s.reportFailure(e, attempts, pause, failed)
+	s.session.reportFailure(e, attempts, pause, failed)
 	return nil
 }

@@ -25,7 +25,7 @@ func (s *session) applySeries(starting, handling context.Context, l *lane) (park
 		limited, cancel := context.WithTimeout(ctx, s.cfg.Timeout)
 		err = s.handle(limited, tx, []*Event{e}, func(ctx context.Context) error {
 			if !ended(starting) && time.Now().Before(end) && !s.blocksReading(e) {
-				next, following = s.following(l)
+				next, following = s.queue.following(l)
 			}
 			if following == nil {
 				return tx.commit(ctx)
@@ -70,14 +70,14 @@ func (s *session) applySeries(starting, handling context.Context, l *lane) (park
 
 // following returns what to apply after the first event of l: a lane that is ready, or else l again. A parked lane has no event. Both
 // results are nil if nothing follows. A lane other than l is taken from the queue, so the caller must hand it back.
-func (s *session) following(l *lane) (*lane, *Event) {
-	if next := s.queue.another(); next != nil {
+func (q *queue) following(l *lane) (*lane, *Event) {
+	if next := q.another(); next != nil {
 		if next.parked {
 			return next, nil
 		}
-		return next, s.queue.first(next)
+		return next, q.first(next)
 	}
-	if events := s.queue.peek(l, 2); len(events) == 2 {
+	if events := q.peek(l, 2); len(events) == 2 {
 		return l, events[1]
 	}
 	return nil, nil

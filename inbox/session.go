@@ -89,7 +89,7 @@ func (c *Consumer) serve(ctx context.Context, conn Store, l *lease, sh *share) (
 		return err
 	}
 
-	l.interrupted = c.triesAgain(ctx)
+	l.interrupted = triesAgain(ctx, c.js)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.expiry)
 	defer cancel()
 	saveErr := s.save(ctx, conn, done, seen, true)

@@ -33,7 +33,7 @@ func (c *Consumer) participate(ctx context.Context, conn Store) error {
 		// If this fails, the others take over as from a killed instance.
 		_, _ = c.updateGroup(ctx, conn, id, func(g *group) {
 			g.leave(id)
-			g.interrupted = c.triesAgain(ctx)
+			g.interrupted = triesAgain(ctx, c.js)
 		})
 	}()
 

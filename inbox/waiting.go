@@ -19,19 +19,19 @@ const showWaitingSQL = `WITH shown AS (UPDATE tidegate_inbox.reader SET waits_fo
 func (s *sender) renewed(ctx context.Context, conn Store, began time.Time) {
 	s.leasedAt.Store(&began)
 
-	w := s.receiver.Waiting()
+	w := s.session.receiver.Waiting()
 	waits := w.Cause != ""
 	if waits {
 		s.waitedAt.Store(&began)
 	}
 
 	// A rate limit makes events wait for moments, which nobody needs to see.
-	lasts := waits && time.Since(w.Since) >= s.beat
+	lasts := waits && time.Since(w.Since) >= s.session.beat
 	if !lasts && !s.shown {
 		return
 	}
 	if err := s.showWaiting(ctx, conn, w, lasts); err != nil {
-		s.log.Warn("cannot record why events wait", "error", err)
+		s.session.log.Warn("cannot record why events wait", "error", err)
 	}
 	s.shown = lasts
 }
@@ -45,10 +45,10 @@ func (s *sender) showWaiting(ctx context.Context, conn Store, w receiver.Wait, s
 
 	var shown any
 	if show {
-		if w.Reason, err = s.errorText(ctx, errors.New(cmp.Or(w.Quoted, w.Reason))); err != nil {
+		if w.Reason, err = s.session.errorText(ctx, errors.New(cmp.Or(w.Quoted, w.Reason))); err != nil {
 			return err
 		}
 		shown = toJSON(w)
 	}
-	return query(ctx, conn, []any{new(int)}, showWaitingSQL, s.cfg.Name, s.lease.holder, shown)
+	return query(ctx, conn, []any{new(int)}, showWaitingSQL, s.session.cfg.Name, s.session.lease.holder, shown)
 }

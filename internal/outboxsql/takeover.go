@@ -46,7 +46,7 @@ const maxPending, maxOthers = 500, 2000
 const longestID = 100
 
 // Settled returns the condition for our rows that are done, or in a third state.
-func (t *Table) Settled() string { return And("("+t.Unpublished()+") IS NOT TRUE", t.Ours()) }
+func (t *Table) Settled() string { return And(t.NotPending(), t.Ours()) }
 
 // Beginning describes the oldest events that a source has left in a stream. It is zero at a first start.
 type Beginning struct {
