@@ -37,14 +37,11 @@ type finding struct {
 	timedOut bool
 }
 
-// address holds the arguments of a dial.
-type address struct{ network, host string }
-
 // probe asks the server of a watched connection, on a new one, what the watched one waits for.
 type probe struct {
 	// watched is the configuration of the watched connection, before the watch was added.
 	watched *pgconn.Config
-	server  address
+	server  net.Addr
 	// serverName is the host that the watched connection has named in TLS, or "".
 	serverName string
 	pid        uint32
@@ -52,8 +49,8 @@ type probe struct {
 	login      func(context.Context, func(url string) error) error
 }
 
-func newProbe(pg *pgconn.PgConn, config *pgconn.Config, server address, login func(context.Context, func(url string) error) error) probe {
-	p := probe{watched: config, server: server, pid: pg.PID(), closed: pg.CleanupDone(), login: login}
+func newProbe(pg *pgconn.PgConn, config *pgconn.Config, login func(context.Context, func(url string) error) error) probe {
+	p := probe{watched: config, server: pg.Conn().RemoteAddr(), pid: pg.PID(), closed: pg.CleanupDone(), login: login}
 	if secure, is := pg.Conn().(*tls.Conn); is {
 		p.serverName = secure.ConnectionState().ServerName
 	}
@@ -84,10 +81,13 @@ func (p probe) connectWith(ctx context.Context, config *pgconn.Config) (*pgconn.
 	// A full pooler would let a statement during the login wait, and so look like a server that is gone.
 	config.ValidateConnect, config.AfterConnect = nil, nil
 
-	// Another host may be off, and knows nothing of the statement.
-	config.LookupFunc = func(_ context.Context, host string) ([]string, error) { return []string{host}, nil }
-	config.DialFunc = func(ctx context.Context, _, _ string) (net.Conn, error) {
-		return p.watched.DialFunc(ctx, p.server.network, p.server.host)
+	// Another host may be off, and knows nothing of the statement. A single socket file is dialed as configured: its address is the path
+	// that the server has used, which may be another one in a container.
+	if p.server.Network() != "unix" || len(config.Fallbacks) > 0 {
+		config.LookupFunc = func(_ context.Context, host string) ([]string, error) { return []string{host}, nil }
+		config.DialFunc = func(ctx context.Context, _, _ string) (net.Conn, error) {
+			return p.watched.DialFunc(ctx, p.server.Network(), p.server.String())
+		}
 	}
 	// Several hosts may share that address, behind a proxy that tells them apart by the name in TLS.
 	i := slices.IndexFunc(config.Fallbacks, func(f *pgconn.FallbackConfig) bool { return f.Host == p.serverName })

@@ -3,11 +3,13 @@ package pgsession
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
-	"net"
 	"os"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -40,32 +42,32 @@ type Silence struct {
 	Locked func(lock string)
 }
 
-// Watch applies s to the one connection that will be opened with config. Call it once, after all other changes of config.
-// That connection must not wait for notifications, which would look like a lost answer.
+// Watch applies s to each connection that will be opened with config, or with a copy of it. Call it once, after all other changes of config.
+// Such a connection must not wait for notifications, which would look like a lost answer.
 // received returns a number that grows with each answer.
 func (s Silence) Watch(config *pgconn.Config) (received func() uint64) {
 	s.Log = cmp.Or(s.Log, slog.New(slog.DiscardHandler))
-	w := &watch{Silence: s}
 	plain := config.Copy()
-
-	// Hosts are tried in turn, so these two are those of the last attempt.
 	var (
-		dialed address
-		socket *watchedSocket
+		reads atomic.Uint64
+		// sockets holds the *watchedSocket of each login by its *pgproto3.Frontend, which is all that both hooks see.
+		sockets sync.Map
 	)
-	config.DialFunc = func(ctx context.Context, network, host string) (net.Conn, error) {
-		if !w.hasBegun() { // later, pgconn dials only to cancel a statement
-			dialed = address{network, host}
-		}
-		return plain.DialFunc(ctx, network, host)
-	}
 	config.BuildFrontend = func(from io.Reader, to io.Writer) *pgproto3.Frontend {
-		socket = &watchedSocket{watch: w, from: from, to: to}
-		return plain.BuildFrontend(socket, socket)
+		socket := &watchedSocket{watch: &watch{Silence: s}, from: from, to: to, reads: &reads}
+		frontend := plain.BuildFrontend(socket, socket)
+		sockets.Store(frontend, socket)
+		return frontend
 	}
 
 	config.AfterConnect = func(ctx context.Context, pg *pgconn.PgConn) error {
-		w.begin(pg.Conn(), newProbe(pg, plain, dialed, s.Login).ask) // until now, the connect timeout has applied
+		built, _ := sockets.LoadAndDelete(pg.Frontend())
+		socket, ok := built.(*watchedSocket)
+		if !ok {
+			return errors.New("watch the connection: BuildFrontend was replaced after Watch")
+		}
+		w := socket.watch
+		w.begin(pg.Conn(), newProbe(pg, plain, s.Login).ask) // until now, the connect timeout has applied
 		if s.Impatient {
 			*pg.Frontend() = *pgproto3.NewFrontend(&lockNamer{watch: w, server: *pg.Frontend()}, socket)
 		}
@@ -74,7 +76,7 @@ func (s Silence) Watch(config *pgconn.Config) (received func() uint64) {
 		}
 		return plain.AfterConnect(ctx, pg)
 	}
-	return w.received.Load
+	return reads.Load
 }
 
 type silenceKey struct{}

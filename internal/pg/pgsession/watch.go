@@ -22,13 +22,15 @@ type watchedSocket struct {
 	watch *watch
 	from  io.Reader
 	to    io.Writer
+	// reads counts the reads that have returned something.
+	reads *atomic.Uint64
 }
 
 func (s *watchedSocket) Read(into []byte) (int, error) {
 	s.watch.beginWait()
 	n, err := s.from.Read(into)
 	if n > 0 {
-		s.watch.received.Add(1)
+		s.reads.Add(1)
 	}
 	return n, s.watch.endWait(err)
 }
@@ -44,8 +46,6 @@ type watch struct {
 	Silence
 	socket net.Conn
 	ask    func(context.Context) finding
-	// received counts the reads that have returned something.
-	received atomic.Uint64
 	// lastLock is the lock that the latest probe has found. It outlasts the wait, until lockNamer sees the end of the statement.
 	lastLock atomic.Pointer[string]
 
@@ -75,12 +75,6 @@ func (w *watch) begin(socket net.Conn, ask func(context.Context) finding) {
 	defer w.mu.Unlock()
 	w.socket, w.ask = socket, ask
 	w.timer = time.AfterFunc(w.pause(0), w.examine)
-}
-
-func (w *watch) hasBegun() bool {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.timer != nil
 }
 
 // pause returns the time until the next probe of a wait that has lasted for waited.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/waitlimit"
@@ -84,6 +85,31 @@ func TestASlowStatementGoesOnWhileTheServerAnswers(t *testing.T) {
 		conn := connectWatched(t, url, waitlimit.Limits{Lock: limit, Answer: limit})
 		exec(t, conn, fmt.Sprintf("SELECT pg_sleep(%f)", 2*limit.Seconds()))
 	})
+}
+
+func TestEachConnectionOfAConfigurationHasItsOwnWatch(t *testing.T) {
+	t.Parallel()
+	proxy, url := testkit.ProxyURL(t, testkit.SharedPostgres(t).PlainDatabase(t))
+	config, err := pgconn.ParseConfig(url)
+	if err != nil {
+		t.Fatal(err)
+	}
+	pgsession.Silence{After: 50 * time.Millisecond, ProbeTimeout: time.Minute}.Watch(config)
+	connect := func() *silent {
+		pg, err := pgconn.ConnectConfig(t.Context(), config.Copy())
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = pg.Close(t.Context()) })
+		return &silent{PgConn: pg}
+	}
+	first, second := connect(), connect()
+
+	proxy.HoldAnswer(isMarked)
+	wantUnanswered(t, first.start(t, "SELECT 'marked'"))
+	if err := <-second.start(t, "SELECT 1"); err != nil {
+		t.Errorf("the other connection: %v", err)
+	}
 }
 
 func TestAStatementEndsWhenTheServerStopsAnswering(t *testing.T) {
