@@ -26,14 +26,14 @@ func (c *chores) followAddress(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 	defer cancel()
 	var readOnly bool
-	err := c.sql.QueryRow(ctx, "SELECT reset_val::bool FROM pg_settings WHERE name = 'default_transaction_read_only'").Scan(&readOnly)
+	err := c.db.QueryRow(ctx, "SELECT reset_val::bool FROM pg_settings WHERE name = 'default_transaction_read_only'").Scan(&readOnly)
 	if err != nil {
 		return fmt.Errorf("read default_transaction_read_only: %w", err)
 	}
 	if !readOnly {
 		return nil
 	}
-	here, err := c.res.Source.ReadServer(ctx, c.sql)
+	here, err := c.res.Source.ReadServer(ctx, c.db.Conn)
 	if err != nil {
 		return err
 	}

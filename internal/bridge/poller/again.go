@@ -39,7 +39,7 @@ func (c *chores) retrySetbacks(ctx context.Context) (done passResult, err error)
 		failure := c.tryAgain(ctx, t, ids, &done)
 		if failure == nil {
 			c.setbacks.end(t.Table.Name)
-		} else if err := c.contain(ctx, t, failure); err != nil {
+		} else if err := c.worker.contain(ctx, t, failure); err != nil {
 			return done, fmt.Errorf("publish rows of %s: %w", t.Table.Name, err)
 		}
 	}
@@ -58,7 +58,7 @@ func (c *chores) dueSetbacks(ctx context.Context) (due []*table, err error) {
 		return nil, nil
 	}
 	c.retriedAt = now
-	locked, err := findLocked(ctx, c.sql, c.res.Source)
+	locked, err := findLocked(ctx, c.db.Conn, c.res.Source)
 	if err != nil {
 		return nil, err
 	}
@@ -94,21 +94,21 @@ func (c *chores) dueSetbacks(ctx context.Context) (due []*table, err error) {
 // Sometimes no batch may begin, as while too many rows are parked. It then takes the table's locks instead of polling. If it did nothing, a
 // table that is still locked would cause no error, and its setback would end.
 func (c *chores) tryAgain(ctx context.Context, t *table, ids idsReader, done *passResult) error {
-	if err := c.showPresence(ctx); err != nil {
+	if err := c.presence.show(ctx, c.res, c.db.Conn); err != nil {
 		return err
 	}
 	if err := c.checkMapping(ctx, t, ids); err != nil {
 		return err
 	}
 
-	if !c.mayPoll(t) || c.waitsForParking() {
-		if err := c.setPolling(ctx, true); err != nil {
+	if !c.mayPoll(t) || c.parked.pausesBatches() {
+		if err := c.db.setPolling(ctx, true); err != nil {
 			return err
 		}
-		_, err := c.lockTable(ctx, t)
+		_, err := t.lockTable(ctx)
 		return err
 	}
-	t.lockedAt = time.Time{}
+	t.lockSoon()
 	n, again, err := c.poll(ctx, t)
 	done.add(n, again)
 	return err

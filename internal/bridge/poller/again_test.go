@@ -22,8 +22,8 @@ func TestAnOutboxThatIsSetBackIsPublishedOnlyIfNothingForbidsIt(t *testing.T) {
 	retry := func(when string, b setback, staysSetBack bool, pending ...string) {
 		t.Helper()
 		p.setbacks.byTable[name] = b
-		p.retriedAt, p.triedLockedAt = time.Time{}, time.Time{}
-		_, err := p.retrySetbacks(t.Context())
+		p.chores.retriedAt, p.chores.triedLockedAt = time.Time{}, time.Time{}
+		_, err := p.chores.retrySetbacks(t.Context())
 		s.must(err)
 		if left := s.pending(); p.setbacks.has(outbox) != staysSetBack || !slices.Equal(left, pending) {
 			t.Fatalf("%s: the outbox is set back: %t; the pending rows are %v", when, !staysSetBack, left)
@@ -58,14 +58,14 @@ func TestWhichErrorsOfOpeningStopOnlyTheirOutbox(t *testing.T) {
 	p := s.open(bySequence)
 	second := s.resources(bySequence + "}, {table: public.missing, stream: OUTBOX, " + bySequence).Source.Outboxes[1]
 	absent := &table{Outbox: second, progress: &progress{}}
-	p.tables = append(p.tables, absent)
+	p.addTable(absent)
 
-	found, err := readSurvey(t.Context(), p.sql, outboxesOf(p.tables))
+	found, err := readSurvey(t.Context(), p.db.Conn, outboxesOf(p.tables))
 	s.must(err)
-	if err := p.openTables(t.Context(), found, true); err == nil {
+	if err := p.chores.openTables(t.Context(), found, true); err == nil {
 		t.Error("a strict start accepts the missing table")
 	}
-	s.must(p.openTables(t.Context(), found, false))
+	s.must(p.chores.openTables(t.Context(), found, false))
 	if p.setbacks.has(p.tables[0]) || !p.setbacks.has(absent) {
 		t.Errorf("the setbacks are %+v", p.setbacks.byTable)
 	}
@@ -85,7 +85,7 @@ func TestWhichErrorsOfOpeningStopOnlyTheirOutbox(t *testing.T) {
 	} {
 		clear(p.setbacks.byTable)
 		p.res.ForCommand = c.forCommand
-		err := p.containUnopened(t.Context(), absent, c.err)
+		err := p.chores.containUnopened(t.Context(), absent, c.err)
 		if (err == nil) != c.contained || p.setbacks.has(absent) != c.contained {
 			t.Errorf("%s: the session gets %v; the outbox is set back: %t", name, err, p.setbacks.has(absent))
 		}

@@ -27,10 +27,10 @@ func endsEarly(err error) bool {
 // allowAtomic sets whether the publisher may send several waiting rows of one aggregate as an atomic batch, which JetStream stores
 // together. To change that, it replaces the publisher, and the old one's rows would be dropped. So call it only while the publisher has no
 // rows.
-func (w *worker) allowAtomic(allowed bool) {
-	if w.single == allowed {
-		w.single = !allowed
-		w.resetPublisher()
+func (s *sender) allowAtomic(allowed bool) {
+	if s.single == allowed {
+		s.single = !allowed
+		s.resetPublisher()
 	}
 }
 

@@ -6,7 +6,6 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/polled"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
-	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 )
 
 // showBacklog counts the unpublished rows, and puts their number and the age of the oldest into the metrics. It does nothing if it has
@@ -28,43 +27,38 @@ func (c *chores) showBacklog(ctx context.Context) error {
 // countBacklog adds up the unpublished rows of all outboxes. An outbox that is locked or has failed is not read. It is reported as
 // uncounted, so that it does not look empty.
 func (c *chores) countBacklog(ctx context.Context) (all slotmonitor.Backlog, err error) {
-	if err := c.setPolling(ctx, true); err != nil { // with the short lock_timeout, a locked outbox cannot stop the chores
+	if err := c.db.setPolling(ctx, true); err != nil { // with the short lock_timeout, a locked outbox cannot stop the chores
 		return all, err
 	}
 	var sum polled.Sum
 	for _, t := range c.tables {
-		if err := c.showPresence(ctx); err != nil {
+		if err := c.presence.show(ctx, c.res, c.db.Conn); err != nil {
 			return all, err
 		}
 		if !c.setbacks.has(t) {
 			counted := t.adopted.Table
-			counted.Behind = c.timeBehind(t)
-			failure := c.counter.Add(ctx, c.sql, counted, &sum)
+			counted.Behind = t.timeBehind(c.parked)
+			failure := c.counter.Add(ctx, c.db.Conn, counted, &sum)
 			if failure == nil {
 				continue
 			}
-			if err := c.contain(ctx, t, failure); err != nil {
+			if err := c.worker.contain(ctx, t, failure); err != nil {
 				return all, err
 			}
 		}
 		if b, has := c.setbacks.of(t); has {
-			sum.Skip(b.why, c.timeBehind(t))
+			sum.Skip(b.why, t.timeBehind(c.parked))
 		}
 	}
-	return c.counter.Total(ctx, c.sql, &sum)
+	return c.counter.Total(ctx, c.db.Conn, &sum)
 }
 
 // timeBehind returns the lag of an outbox in seconds. That is the longer of two times: since when its batches have left rows
 // unpublished, and since when its oldest parked row is parked. It is 0 if neither applies.
-func (c *chores) timeBehind(t *table) slotmonitor.Number {
-	var longest time.Duration
+func (t *table) timeBehind(parked *parkedRows) slotmonitor.Number {
+	longest := parked.longestWait(t)
 	if since := t.behindSince.Load(); since != nil {
-		longest = time.Since(*since)
-	}
-	for _, r := range c.parked.rows {
-		if r.Table == t.Table.Name && r.State == parking.Parked {
-			longest = max(longest, time.Since(r.ParkedAt))
-		}
+		longest = max(longest, time.Since(*since))
 	}
 	return slotmonitor.Number(longest.Seconds())
 }

@@ -44,13 +44,13 @@ func TestADepartureIsSentUnlessItIsStored(t *testing.T) {
 	} {
 		p, b := batchOf(&row{departure: c.departure})
 		p.parked.rows = map[string]*parking.Row{}
-		p.waiting = map[int64]bool{0: true} // so that the row needs no publisher
+		p.sender.waiting = map[int64]bool{0: true} // so that the row needs no publisher
 		r := b.rows[0]
 		r.Pub.Begun = c.sent
 		if c.moved {
 			r.Pub.First = &event.Message{}
 		}
-		if err := p.enqueue(t.Context(), b, 0, 1); err != nil || r.Pub.Begun != c.skipped {
+		if err := p.sender.enqueue(t.Context(), b, 0, 1); err != nil || r.Pub.Begun != c.skipped {
 			t.Errorf("%s: the departure is skipped: %t; error %v", name, r.Pub.Begun, err)
 		}
 	}
@@ -74,7 +74,7 @@ func TestARefusalThatIsNotTheRowsFaultEndsTheSession(t *testing.T) {
 	s.must(err)
 
 	s.insert("a", 1)
-	if _, _, err := p.poll(t.Context(), p.tables[0]); err == nil || len(s.pending()) != 1 || len(p.parked.rows) != 0 {
+	if _, _, err := p.chores.poll(t.Context(), p.tables[0]); err == nil || len(s.pending()) != 1 || len(p.parked.rows) != 0 {
 		t.Errorf("the batch ends with %v, and leaves the rows %v pending and %d parked", err, s.pending(), len(p.parked.rows))
 	}
 }
@@ -89,13 +89,13 @@ func TestALossOutweighsOtherFailuresOfABatch(t *testing.T) {
 	s.insert("a", 1)
 	b := s.beginBatchByHand(p)
 
-	if err := p.lossOr(t.Context(), b, errUnknownOutcome); !errors.Is(err, errUnknownOutcome) {
+	if err := p.sender.lossOr(t.Context(), b, errUnknownOutcome); !errors.Is(err, errUnknownOutcome) {
 		t.Errorf("the stream is intact, and the batch ends with %v", err)
 	}
 
-	p.batch = b
-	err := p.whileLocked(t.Context(), b.Stream, ping, func(ctx context.Context) error {
-		s.must(p.sendRows(ctx, b))
+	p.sender.batch = b
+	err := p.sender.whileLocked(t.Context(), b.Stream, ping, func(ctx context.Context) error {
+		s.must(p.sender.sendRows(ctx, b))
 		return loss
 	})
 	if !errors.Is(err, loss) || stream.own.Mark.Seq != 1 {
@@ -103,12 +103,12 @@ func TestALossOutweighsOtherFailuresOfABatch(t *testing.T) {
 	}
 
 	s.must(s.conn.JetStream().DeleteStream(t.Context(), "OUTBOX"))
-	if err := p.lossOr(t.Context(), b, loss); !errors.Is(err, loss) {
+	if err := p.sender.lossOr(t.Context(), b, loss); !errors.Is(err, loss) {
 		t.Errorf("the first loss is replaced by %v", err)
 	}
 
-	err = p.whileLocked(t.Context(), b.Stream, ping, func(ctx context.Context) error {
-		s.must(p.withSQL(ctx, func() error { return p.sql.Close(ctx) }))
+	err = p.sender.whileLocked(t.Context(), b.Stream, ping, func(ctx context.Context) error {
+		s.must(p.db.withSQL(ctx, func() error { return p.db.Close(ctx) }))
 		<-ctx.Done()
 		return loss
 	})

@@ -31,7 +31,10 @@ func batchOf(rows ...*row) (*worker, *batch) {
 		}
 		b.read[r.part].add(r)
 	}
-	return &worker{session: &session{}, res: &instance.Resources{Config: &config.Config{}}, budget: inflight.NewBudget(1 << 20)}, b
+	r := &instance.Resources{Source: &source.Source{}, Config: &config.Config{}}
+	r.Config.Publish.MaxInFlightBytes = workers << 20
+	b.res = r
+	return (&session{}).newWorker(r, nil), b
 }
 
 func TestAPartitionThatHasUsedItsShareMayHaveMoreRows(t *testing.T) {
@@ -59,7 +62,7 @@ func TestLaterRowsOfItsAggregateAreHeldBackWithARow(t *testing.T) {
 func TestABatchRecordKeepsARowOfWhichOnlyTheDepartureIsStored(t *testing.T) {
 	p, b := batchOf(&row{id: 1, finished: true}, &row{id: 2}, &row{id: 3})
 	b.rows[1].Pub.Begun = true
-	p.free(b.rows)
+	p.sender.free(b.rows)
 	if got := b.withMessages(0).ids; !slices.Equal(got, []int64{1, 2}) {
 		t.Errorf("the record keeps the rows %v", got)
 	}
@@ -78,9 +81,9 @@ func TestWhenARowCountsAsConsumed(t *testing.T) {
 		p, b := batchOf(&row{id: 1, reused: c.reused}, &row{id: 2, message: &publish.Message{Seq: 5}})
 		var interrupted batchRecord
 		interrupted.cover(0, b.read[0])
-		p.batchRecords = map[string]savedRecord{p.recordKey(b.table, 0): {batchRecord: batchRecord{Seen: interrupted.IDs}}}
-		p.streams = &Streams{byName: map[string]*watchedStream{"S": {own: streamRecord{LostUpTo: c.lostUpTo}}}}
-		if err := p.classifyOvertaken(t.Context(), b); err != nil || b.rows[0].removed != c.want {
+		p.records.known = map[string]savedRecord{p.records.key(b.table, 0): {batchRecord: batchRecord{Seen: interrupted.IDs}}}
+		p.sender.streams = &Streams{byName: map[string]*watchedStream{"S": {own: streamRecord{LostUpTo: c.lostUpTo}}}}
+		if err := p.sender.classifyOvertaken(t.Context(), b); err != nil || b.rows[0].removed != c.want {
 			t.Errorf("%s: got %v, %v", name, b.rows[0].removed, err)
 		}
 	}
@@ -138,7 +141,7 @@ func TestOneInterruptedPartitionDecidesFromWhereTheStreamIsRead(t *testing.T) {
 		t.Fatal(err)
 	}
 	p, _ := batchOf()
-	p.res.Conn, p.batchRecords = conn, map[string]savedRecord{}
+	p.res.Conn = conn
 	p.res.Config.Source.Name = "app"
 	for attempt, partitions := range []int32{1, 16, 32, 64} {
 		var rows []*row
@@ -146,7 +149,7 @@ func TestOneInterruptedPartitionDecidesFromWhereTheStreamIsRead(t *testing.T) {
 			rows = append(rows, &row{part: part, id: 1, orderValue: int64(-attempt)})
 		}
 		_, b := batchOf(rows...)
-		after, err := p.writeRecords(t.Context(), b, uint64(900+attempt))
+		after, err := p.records.writeRecords(t.Context(), b, uint64(900+attempt))
 		if err != nil || attempt > 0 && after != 900 {
 			t.Errorf("with %d partitions, the stream is read after %d; error %v", partitions, after, err)
 		}

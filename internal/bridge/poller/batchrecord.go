@@ -12,6 +12,7 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgjson"
 	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
@@ -154,11 +155,32 @@ func (r *batchRecord) cover(after uint64, rows *unpublished) {
 	}
 }
 
+// batchRecords reads and writes the batch records of a worker's partitions, and owns known. It belongs to the worker's goroutine. The
+// goroutines that it starts, one for each partition, end before the method returns.
+type batchRecords struct {
+	res    *instance.Resources
+	db     *connection
+	parked *parkedRows
+	// known holds the last batch record that this worker knows of each partition, by its key in the bucket. The next batch of the
+	// partition uses it to tell whether the last one was interrupted.
+	known map[string]savedRecord
+}
+
+// last returns the last record that this worker knows of a partition. Its Revision is 0 if it knows none.
+func (br *batchRecords) last(t *table, part int32) savedRecord { return br.known[br.key(t, part)] }
+
+// forget drops the known records of a table.
+func (br *batchRecords) forget(t *table) {
+	for part := range int32(partitions) {
+		delete(br.known, br.key(t, part))
+	}
+}
+
 // overlaps reports whether any row that the record n lists is still unpublished, which shows that n's batch was interrupted. It looks
 // among the rows that were just read, and queries the table if such a row could lie beyond them. If n lists no ids, the result is false.
 //
 // Two ids may have the same four-byte hash. That gives a wrong true, which only costs a read of the stream.
-func (w *worker) overlaps(ctx context.Context, t *table, part int32, rows *unpublished, n *batchRecord) (found bool, err error) {
+func (br *batchRecords) overlaps(ctx context.Context, t *table, part int32, rows *unpublished, n *batchRecord) (found bool, err error) {
 	if len(n.IDs) == 0 || rows.orderValues[0] > n.Last {
 		return false, nil
 	}
@@ -171,8 +193,8 @@ func (w *worker) overlaps(ctx context.Context, t *table, part int32, rows *unpub
 	for id := range had {
 		ids = append(ids, int64(id))
 	}
-	err = w.withSQL(ctx, func() error {
-		return w.query(ctx, t, t.sql.Listed(false), []any{[]int32{part}, ids}, func(*row) bool { found = true; return false })
+	err = br.db.withSQL(ctx, func() error {
+		return t.query(ctx, t.sql.Listed(false), []any{[]int32{part}, ids}, func(*row) bool { found = true; return false })
 	})
 	return found, err
 }
@@ -187,8 +209,8 @@ func ranksOf(ids []byte) map[uint32]int {
 	return ranks
 }
 
-func (w *worker) recordKey(t *table, part int32) string {
-	return parking.PollKey(w.res.Config.Source.Name, t.Table.Name, int(part))
+func (br *batchRecords) key(t *table, part int32) string {
+	return parking.PollKey(br.res.Config.Source.Name, t.Table.Name, int(part))
 }
 
 // batchKey describes the batch record under a key, with the advice that an operator gets if it is damaged. Deleting the record would hide an
@@ -212,8 +234,8 @@ func readKey[T any](ctx context.Context, conn *publish.Conn, record kvrecord.Rec
 	return record.Decode(m)
 }
 
-func (w *worker) getRecord(ctx context.Context, t *table, key string) (n savedRecord, err error) {
-	n.batchRecord, n.Version, err = readKey(ctx, w.res.Conn, batchKey(key, t.Outbox))
+func (br *batchRecords) getRecord(ctx context.Context, t *table, key string) (n savedRecord, err error) {
+	n.batchRecord, n.Version, err = readKey(ctx, br.res.Conn, batchKey(key, t.Outbox))
 	return n, err
 }
 
@@ -229,19 +251,19 @@ func retryIfChanged(err error) error {
 
 // putRecord writes a batch record if its key is still at a version, and returns the new one. It leaves out lists of ids that
 // would make the record too large for a NATS message.
-func (w *worker) putRecord(ctx context.Context, t *table, key string, n batchRecord, over kvrecord.Version) (kvrecord.Version, error) {
-	if len(n.IDs)+len(n.Seen) > w.res.Conn.MaxPayload()/3 {
+func (br *batchRecords) putRecord(ctx context.Context, t *table, key string, n batchRecord, over kvrecord.Version) (kvrecord.Version, error) {
+	if len(n.IDs)+len(n.Seen) > br.res.Conn.MaxPayload()/3 {
 		n.Seen = nil
 	}
-	if len(n.IDs) > w.res.Conn.MaxPayload()/3 {
+	if len(n.IDs) > br.res.Conn.MaxPayload()/3 {
 		n.IDs = nil
 	}
-	if i := n.Interrupted; i != nil && len(n.Open) > w.res.Conn.MaxPayload()/4 {
+	if i := n.Interrupted; i != nil && len(n.Open) > br.res.Conn.MaxPayload()/4 {
 		// The ids of the interrupted rows do not fit into the record. Without them, any later row may be one of those. So the span is
 		// widened to cover all later rows, and their batches search the stream.
 		n.Open, n.Interrupted = nil, &span{i.After, i.First, math.MaxInt64}
 	}
-	return batchKey(key, t.Outbox).Write(ctx, slotlock.None, w.res.Conn, n, over)
+	return batchKey(key, t.Outbox).Write(ctx, slotlock.None, br.res.Conn, n, over)
 }
 
 // withMessages returns the batch's rows of one partition that must stay in its batch record: those that are finished, and those whose
@@ -257,14 +279,14 @@ func (b *batch) withMessages(part int32) *unpublished {
 	return stored
 }
 
-// narrowRecords removes the rows that are known not to be stored from the records of a batch. The stream was full, time was up,
+// narrow removes the rows that are known not to be stored from the records of a batch. The stream was full, time was up,
 // or they are parked or wait behind another row.
 //
 // For example, a batch has read rows 41 to 43, and the full stream has refused row 43. If the record kept that row, the next batch would
 // find it unpublished, assume an interruption, and read the stream for nothing.
 //
 // Call it only if every message was answered. A stored row that is removed from the record would be sent again.
-func (w *worker) narrowRecords(ctx context.Context, b *batch) error {
+func (br *batchRecords) narrow(ctx context.Context, b *batch) error {
 	if b.isFinished() {
 		return nil
 	}
@@ -273,8 +295,8 @@ func (w *worker) narrowRecords(ctx context.Context, b *batch) error {
 		if len(stored.ids) == len(read.ids) {
 			continue
 		}
-		key := w.recordKey(b.table, part)
-		saved := w.batchRecords[key]
+		key := br.key(b.table, part)
+		saved := br.known[key]
 		if len(stored.ids) == 0 {
 			saved.coverPreviousBatch()
 		} else {
@@ -284,10 +306,10 @@ func (w *worker) narrowRecords(ctx context.Context, b *batch) error {
 			}
 		}
 		var err error
-		if saved.Version, err = w.putRecord(ctx, b.table, key, saved.batchRecord, saved.Version); err != nil {
+		if saved.Version, err = br.putRecord(ctx, b.table, key, saved.batchRecord, saved.Version); err != nil {
 			return retryIfChanged(err)
 		}
-		w.batchRecords[key] = saved
+		br.known[key] = saved
 	}
 	return nil
 }
@@ -316,26 +338,26 @@ func (r *savedRecord) coverPreviousBatch() {
 	r.Whole = false
 }
 
-// shareRecords exchanges the batch records of locked partitions with the other workers of this instance. The record with the higher revision
+// share exchanges the batch records of locked partitions with the other workers of this instance. The record with the higher revision
 // wins. That saves reading it from NATS.
 //
 // A worker that has lost its locks could get the record of a later batch here, and must not overwrite it. So between this call and the
 // write, an SQL statement must succeed in the batch's transaction.
-func (w *worker) shareRecords(t *table, parts []int32) {
+func (br *batchRecords) share(t *table, parts []int32) {
 	for _, part := range parts {
-		key := w.recordKey(t, part)
+		key := br.key(t, part)
 		value, _ := t.adopted.newestRecords.Load(key)
-		if other, _ := value.(savedRecord); other.Revision > w.batchRecords[key].Revision {
-			w.batchRecords[key] = other
-		} else if other.Revision < w.batchRecords[key].Revision {
-			t.adopted.newestRecords.Store(key, w.batchRecords[key])
+		if other, _ := value.(savedRecord); other.Revision > br.known[key].Revision {
+			br.known[key] = other
+		} else if other.Revision < br.known[key].Revision {
+			t.adopted.newestRecords.Store(key, br.known[key])
 		}
 	}
 }
 
 // writeRecords writes a batch record for each partition whose rows are about to be published. If an earlier batch was interrupted,
 // it returns the stream sequence after which the stream has to be read first; otherwise noneSent. end is the stream's last sequence.
-func (w *worker) writeRecords(ctx context.Context, b *batch, end uint64) (after uint64, err error) {
+func (br *batchRecords) writeRecords(ctx context.Context, b *batch, end uint64) (after uint64, err error) {
 	var (
 		all  sync.WaitGroup
 		mu   sync.Mutex
@@ -343,19 +365,19 @@ func (w *worker) writeRecords(ctx context.Context, b *batch, end uint64) (after 
 	)
 	after = noneSent
 	for part, rows := range b.read {
-		key := w.recordKey(b.table, part)
+		key := br.key(b.table, part)
 		mu.Lock()
-		known := w.batchRecords[key]
+		known := br.known[key]
 		mu.Unlock()
 		all.Go(func() {
-			saved, from, err := w.writeRecord(ctx, key, known, b.table, part, rows, end)
+			saved, from, err := br.writeRecord(ctx, key, known, b.table, part, rows, end)
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {
 				errs = append(errs, err)
 				return
 			}
-			w.batchRecords[key] = saved
+			br.known[key] = saved
 			after = min(after, from)
 		})
 	}
@@ -428,14 +450,14 @@ func (u *unpublished) earliest(revision uint64) (first, second int64) {
 
 // isFirstRowUnpublished reports whether the first row of a partition's previous batch is unpublished. That shows an interruption. It queries the
 // table only if a row with that order value was read, is parked, or may lie beyond those that were read.
-func (w *worker) isFirstRowUnpublished(ctx context.Context, t *table, part int32, rows *unpublished, before *batchRecord) (is bool, err error) {
+func (br *batchRecords) isFirstRowUnpublished(ctx context.Context, t *table, part int32, rows *unpublished, before *batchRecord) (is bool, err error) {
 	i, found := slices.BinarySearch(rows.orderValues, before.First)
 	mayBeUnread := rows.full && i == len(rows.orderValues)
-	if !found && !mayBeUnread && !w.parked.isParked(t, before.First) {
+	if !found && !mayBeUnread && !br.parked.isParked(t, before.First) {
 		return false, nil
 	}
-	err = w.withSQL(ctx, func() error {
-		return w.sql.QueryRow(ctx, t.sql.Has(), []int32{part}, before.First, before.FirstID).Scan(&is)
+	err = br.db.withSQL(ctx, func() error {
+		return br.db.QueryRow(ctx, t.sql.Has(), []int32{part}, before.First, before.FirstID).Scan(&is)
 	})
 	return is, err
 }
@@ -445,7 +467,7 @@ func (w *worker) isFirstRowUnpublished(ctx context.Context, t *table, part int32
 //
 // known is the last record of the partition that this session has written. writeRecord assumes that it is current, which saves a read. If
 // another instance has written one since, the write fails. It then reads that record, and decides again.
-func (w *worker) writeRecord(ctx context.Context, key string, known savedRecord, t *table, part int32, rows *unpublished, end uint64) (saved savedRecord, after uint64, err error) {
+func (br *batchRecords) writeRecord(ctx context.Context, key string, known savedRecord, t *table, part int32, rows *unpublished, end uint64) (saved savedRecord, after uint64, err error) {
 	stream := t.Stream.Name
 	// fresh means that this is the worker's first batch of the partition. A failover may have come since the last one, and lost marks.
 	fresh := known.Revision == 0
@@ -457,8 +479,8 @@ func (w *worker) writeRecord(ctx context.Context, key string, known savedRecord,
 		case before.After > end:
 			return known, 0, errorpolicy.FromNATS(lostAfter(stream, end, before.After))
 		default:
-			if interrupted, err = w.isFirstRowUnpublished(ctx, t, part, rows, &before); err == nil && !interrupted {
-				interrupted, err = w.overlaps(ctx, t, part, rows, &before)
+			if interrupted, err = br.isFirstRowUnpublished(ctx, t, part, rows, &before); err == nil && !interrupted {
+				interrupted, err = br.overlaps(ctx, t, part, rows, &before)
 			}
 			if err != nil {
 				return known, 0, err
@@ -472,7 +494,7 @@ func (w *worker) writeRecord(ctx context.Context, key string, known savedRecord,
 		}
 
 		next, after := before.follow(rows, end, interrupted, time.Now())
-		version, err := w.putRecord(ctx, t, key, next, known.Version)
+		version, err := br.putRecord(ctx, t, key, next, known.Version)
 		if err == nil {
 			return savedRecord{batchRecord: next, Version: version, replaced: before}, after, nil
 		}
@@ -481,12 +503,12 @@ func (w *worker) writeRecord(ctx context.Context, key string, known savedRecord,
 		}
 
 		// Another worker or instance has written the record, so known is out of date. Read the current record, and decide again.
-		other, err := w.getRecord(ctx, t, key)
+		other, err := br.getRecord(ctx, t, key)
 		if err != nil {
 			return known, 0, err
 		}
 		// If this worker has lost its locks, other may be the record of a batch that is running elsewhere. That must not be overwritten.
-		if err := w.confirmLocks(ctx, time.Now().Add(maxLease)); err != nil {
+		if err := br.db.confirmLocks(ctx, time.Now().Add(maxLease)); err != nil {
 			return known, 0, err
 		}
 		if known.Revision != 0 && other.Revision == 0 {

@@ -41,9 +41,9 @@ func TestNoBatchRecordIsWrittenAfterNATSHasLostData(t *testing.T) {
 		b := s.beginBatchByHand(p)
 		write := func(end uint64) (err error) {
 			if b.sql.ByID {
-				_, err = p.writeRecordsByID(t.Context(), b, end)
+				_, err = p.records.writeRecordsByID(t.Context(), b, end)
 			} else {
-				_, err = p.writeRecords(t.Context(), b, end)
+				_, err = p.records.writeRecords(t.Context(), b, end)
 			}
 			return err
 		}
@@ -60,10 +60,10 @@ func TestNoBatchRecordIsWrittenAfterNATSHasLostData(t *testing.T) {
 		if err := write(900); !errors.Is(err, errRecordGone) {
 			t.Errorf("%s: the record is gone, and the error is %v", mapping, err)
 		}
-		if err := p.narrowRecords(t.Context(), b); !errors.Is(err, errRecordGone) {
+		if err := p.records.narrow(t.Context(), b); !errors.Is(err, errRecordGone) {
 			t.Errorf("%s: the record is gone, and narrowing it ends with %v", mapping, err)
 		}
-		s.must(p.rollback(t.Context()))
+		s.must(p.db.rollback(t.Context()))
 	}
 }
 

@@ -74,14 +74,14 @@ func TestARecordThatIsTooLargeCoversEveryLaterRow(t *testing.T) {
 	t.Parallel()
 	s := newStepped(t)
 	p, b := batchOf()
-	p.res = s.resources(byTime)
+	p.records.res = s.resources(byTime)
 	ids := make([]byte, s.conn.MaxPayload())
-	key := p.recordKey(b.table, 0)
+	key := p.records.key(b.table, 0)
 
-	_, err := p.putRecord(t.Context(), b.table, key, batchRecord{IDs: ids, Seen: ids, Open: ids, Interrupted: &span{900, 1, 2}}, kvrecord.Version{})
+	_, err := p.records.putRecord(t.Context(), b.table, key, batchRecord{IDs: ids, Seen: ids, Open: ids, Interrupted: &span{900, 1, 2}}, kvrecord.Version{})
 	s.must(err)
 
-	got, err := p.getRecord(t.Context(), b.table, key)
+	got, err := p.records.getRecord(t.Context(), b.table, key)
 	if err != nil || !reflect.DeepEqual(got.Interrupted, &span{900, 1, math.MaxInt64}) {
 		t.Errorf("the interrupted rows are %+v, %v", got.Interrupted, err)
 	}

@@ -15,7 +15,8 @@ func TestALookUpWithoutRecordsCoversBatchesOfTheConfiguredSize(t *testing.T) {
 	const end, size = 100_000, 7000
 	cfg := &config.Config{Poll: config.Poll{Batch: size}}
 	streams := &Streams{byName: map[string]*watchedStream{"S": {lacksRecord: true}}}
-	w := &worker{res: &instance.Resources{Config: cfg}, session: &session{streams: streams}}
+	r := &instance.Resources{Config: cfg}
+	w := &sender{res: r, records: &batchRecords{res: r}, streams: streams}
 	outbox := &source.Outbox{StreamName: "S", Table: config.Outbox{Table: "public.outbox"}.EventTable()}
 	b := &batch{table: &table{Outbox: outbox}, read: map[int32]*unpublished{0: nil}}
 

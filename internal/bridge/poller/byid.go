@@ -20,9 +20,9 @@ import (
 //
 // A batch was interrupted if a row that its record lists is still due. The rows that were just read usually show that. If a listed row may lie
 // beyond them, one query for all partitions finds it.
-func (w *worker) writeRecordsByID(ctx context.Context, b *batch, end uint64) (after uint64, err error) {
+func (br *batchRecords) writeRecordsByID(ctx context.Context, b *batch, end uint64) (after uint64, err error) {
 	parts := slices.Collect(maps.Keys(b.read))
-	records, err := w.readRecords(ctx, b.table, parts)
+	records, err := br.readRecords(ctx, b.table, parts)
 	if err != nil {
 		return 0, err
 	}
@@ -35,7 +35,7 @@ func (w *worker) writeRecordsByID(ctx context.Context, b *batch, end uint64) (af
 	// has not reached them, so readListed looks them up.
 	var beyond []int64
 	for part, n := range records {
-		rows, known := b.read[part], w.batchRecords[w.recordKey(b.table, part)]
+		rows, known := b.read[part], br.last(b.table, part)
 		hasPassed := rows.endsAfter(&n.batchRecord) || rows.endsAfterText(&known, n.Revision)
 		switch {
 		case n.Revision == 0 && known.Revision != 0:
@@ -46,23 +46,23 @@ func (w *worker) writeRecordsByID(ctx context.Context, b *batch, end uint64) (af
 			beyond = append(beyond, unpack(slices.Concat(n.Rows, n.Open))...)
 		}
 	}
-	if err := w.readListed(ctx, b.table, parts, beyond, func(r *row) bool { due[r.id] = r.orderValue; return true }); err != nil {
+	if err := b.readListed(ctx, br.parked, parts, beyond, func(r *row) bool { due[r.id] = r.orderValue; return true }); err != nil {
 		return 0, err
 	}
 
 	after = noneSent
 	for part, n := range records {
-		fresh := w.batchRecords[w.recordKey(b.table, part)].Revision == 0
+		fresh := br.last(b.table, part).Revision == 0
 		next, from := n.followByID(b.read[part], due, fresh, end)
 		records[part] = savedRecord{batchRecord: next, Version: n.Version, replaced: n.batchRecord, lastText: b.read[part].lastText}
 		after = min(after, from)
 	}
 
-	if err := w.putRecords(ctx, b.table, records); err != nil {
+	if err := br.putRecords(ctx, b.table, records); err != nil {
 		return 0, err
 	}
 	for part, n := range records {
-		w.batchRecords[w.recordKey(b.table, part)] = n
+		br.known[br.key(b.table, part)] = n
 	}
 	return after, nil
 }
@@ -161,9 +161,9 @@ func unpack(list []byte) (ids []int64) {
 
 // readRecords returns the batch records of locked partitions. A record that is missing, or is about another stream, is returned
 // empty.
-func (w *worker) readRecords(ctx context.Context, t *table, parts []int32) (map[int32]savedRecord, error) {
+func (br *batchRecords) readRecords(ctx context.Context, t *table, parts []int32) (map[int32]savedRecord, error) {
 	records, err := eachRecord(parts, func(part int32) (savedRecord, error) {
-		n, err := w.getRecord(ctx, t, w.recordKey(t, part))
+		n, err := br.getRecord(ctx, t, br.key(t, part))
 		if n.Stream != t.Stream.Name {
 			n.batchRecord = batchRecord{Stream: t.Stream.Name}
 		}
@@ -173,15 +173,15 @@ func (w *worker) readRecords(ctx context.Context, t *table, parts []int32) (map[
 		return nil, err
 	}
 	// If this worker has lost its locks, these may be the records of a batch that is running elsewhere. They must not be overwritten.
-	return records, w.confirmLocks(ctx, time.Now().Add(maxLease))
+	return records, br.db.confirmLocks(ctx, time.Now().Add(maxLease))
 }
 
 // putRecords writes batch records that readRecords has returned, and puts their new revisions into records. After an error, only some
 // of them may have been written, and the caller must not use records any more.
-func (w *worker) putRecords(ctx context.Context, t *table, records map[int32]savedRecord) error {
+func (br *batchRecords) putRecords(ctx context.Context, t *table, records map[int32]savedRecord) error {
 	written, err := eachRecord(slices.Collect(maps.Keys(records)), func(part int32) (n savedRecord, err error) {
 		n = records[part]
-		n.Version, err = w.putRecord(ctx, t, w.recordKey(t, part), n.batchRecord, n.Version)
+		n.Version, err = br.putRecord(ctx, t, br.key(t, part), n.batchRecord, n.Version)
 		return n, retryIfChanged(err)
 	})
 	maps.Copy(records, written)

@@ -14,7 +14,7 @@ const lockEvery = 5 * time.Second
 // poll makes the checks of a table that are due (see checkTable), and then polls it as any worker does.
 func (c *chores) poll(ctx context.Context, t *table) (n int, again bool, err error) {
 	checking, limit := newTimeLimit(ctx, c.whyOverdue)
-	usable, err := c.checkTable(checking, t)
+	usable, err := t.checkTable(checking)
 	if err := limit.end(checking, inPostgres(checking, err)); err != nil || !usable {
 		return 0, false, err
 	}
@@ -24,34 +24,37 @@ func (c *chores) poll(ctx context.Context, t *table) (n int, again bool, err err
 // checkTable reports whether a table may be searched for rows. Every lockEvery, it checks privileges, locks and columns. Every indexEvery, or
 // if the column of the mark has changed, it also checks the marks. Each batch makes these checks too, so no row depends on them.
 // They serve to report a fault while the outbox is empty, and to notice a new or dropped index.
-func (c *chores) checkTable(ctx context.Context, t *table) (usable bool, err error) {
-	if err := c.setPolling(ctx, true); err != nil {
+func (t *table) checkTable(ctx context.Context) (usable bool, err error) {
+	if err := t.db.setPolling(ctx, true); err != nil {
 		return false, err
 	}
 	if t.hasRecordedMark() && time.Since(t.indexAt) < indexEvery {
 		if time.Since(t.lockedAt) < lockEvery {
 			return true, nil
 		}
-		return c.lockTable(ctx, t)
+		return t.lockTable(ctx)
 	}
 
-	if _, locked, err := c.takeLocks(ctx, t, t.beginBatch(), outboxsql.ClaimNone); !locked {
+	if _, locked, err := t.takeLocks(ctx, t.beginBatch(), outboxsql.ClaimNone); !locked {
 		return false, err
 	}
-	if intact, err := c.checkMarks(ctx, t); !intact {
+	if intact, err := t.checkMarks(ctx); !intact {
 		return false, err
 	}
-	c.endMarkStop(t)
-	if err := c.checkIndex(ctx, t); err != nil {
+	t.endMarkStop()
+	if err := t.checkIndex(ctx); err != nil {
 		return false, err
 	}
-	_, err = c.sql.Exec(ctx, "commit")
+	_, err = t.db.Exec(ctx, "commit")
 	return err == nil, err
 }
 
+// lockSoon makes the next checkTable take the table's locks.
+func (t *table) lockSoon() { t.lockedAt = time.Time{} }
+
 // checkIndex looks every indexEvery whether the table has the index of unpublished rows, and chooses the SQL statements that fit. The
 // caller holds the table's lock.
-func (c *chores) checkIndex(ctx context.Context, t *table) error {
+func (t *table) checkIndex(ctx context.Context) error {
 	if time.Since(t.indexAt) < indexEvery {
 		return nil
 	}
@@ -59,11 +62,11 @@ func (c *chores) checkIndex(ctx context.Context, t *table) error {
 	if err != nil {
 		return err
 	}
-	access, err := outboxsql.ReadAccess(ctx, c.sql, t.described, order.Columns...)
+	access, err := outboxsql.ReadAccess(ctx, t.db.Conn, t.described, order.Columns...)
 	if err != nil {
 		return err
 	}
-	c.amendOpening(t, func(o *opening) { o.SQL, o.FindsPending = t.described.Polling(access.Indexed), access.FindsPending })
+	t.amendOpening(func(o *opening) { o.SQL, o.FindsPending = t.described.Polling(access.Indexed), access.FindsPending })
 	t.indexAt = time.Now()
 	return nil
 }

@@ -3,23 +3,52 @@ package poller
 import (
 	"context"
 	"fmt"
-	"sync"
+	"sync/atomic"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgconn"
+
 	"github.com/tidegate-cdc/tidegate/internal/bridge/bucket"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/polled"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
+	"github.com/tidegate-cdc/tidegate/internal/retry"
 )
+
+// firstWorker is what the chores and the requests may ask of the worker in whose goroutine they run.
+type firstWorker interface {
+	open(context.Context) error
+	beginPass(ctx context.Context, checkMapping func(*table) error) error
+	pass(context.Context, pollFunc) (passResult, error)
+	isPollable(*table) bool
+	poll(context.Context, *table) (n int, again bool, err error)
+	finishRows(ctx context.Context, t *table, statement string, args ...any) (pgconn.CommandTag, error)
+	contain(context.Context, *table, error) error
+	stop(t *table, err error, final bool) error
+}
 
 // chores is the work that an instance does only once, and not in each worker. It carries out the requests of commands, agrees on the
 // mapping with other instances, tries stopped outboxes again, and reports health, parked rows and the backlog. It runs between the
-// batches of the first worker, so it needs no connection of its own.
+// batches of the first worker, in its goroutine and on its connection. It owns the fields from requests on, and borrows the others.
 type chores struct {
-	*worker
-	requests
-	counter polled.Counter
+	worker     firstWorker
+	res        *instance.Resources
+	db         *connection
+	tables     []*table
+	parked     *parkedRows
+	records    *batchRecords
+	whyOverdue func() error
+	presence   *presence
+	lull       *lull
+	setbacks   *setbacks
+	unproven   *atomic.Int32
+	// prepared lets the other workers begin. It may be called more than once.
+	prepared func()
+
+	requests *requests
+	counter  polled.Counter
 	// countedAt is when the backlog was last counted.
 	countedAt time.Time
 	// retriedAt is when dueSetbacks last looked for outboxes to try again. triedLockedAt is when it last chose one that may still be
@@ -29,11 +58,10 @@ type chores struct {
 	followedAt time.Time
 }
 
-// open checks the outboxes, prepares the first worker's publisher, and records in NATS that this PostgreSQL server owns the source. No
+// open checks the outboxes, opens the first worker, and records in NATS that this PostgreSQL server owns the source. No
 // other worker may run before that. found holds the definitions of the outboxes. With strict, a faulty outbox is an error, and is not only
 // set back: see openTables.
 func (c *chores) open(ctx context.Context, found survey, strict bool) error {
-	c.listTables()
 	if err := c.openTables(ctx, found, strict); err != nil {
 		return err
 	}
@@ -41,16 +69,10 @@ func (c *chores) open(ctx context.Context, found survey, strict bool) error {
 		return err
 	}
 	c.followedAt = time.Now()
-	if err := c.openPublisher(ctx); err != nil {
+	if err := c.worker.open(ctx); err != nil {
 		return err
 	}
-
-	here, err := c.res.Source.ReadServer(ctx, c.sql)
-	if err != nil {
-		return err
-	}
-	c.presence.claimed.Store(true)
-	return c.renewClaim(ctx, &here)
+	return c.presence.claim(ctx, c.res, c.db.Conn)
 }
 
 // prepareBucket refuses a source that was published from a slot, and records in the bucket that this one is polled. It sets
@@ -66,7 +88,7 @@ func (c *chores) prepareBucket(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	c.presence.me.Store(me)
+	c.presence.identify(me)
 	return errorpolicy.FromNATS(bucket.RemoveOldPolled(ctx, c.res))
 }
 
@@ -79,19 +101,18 @@ func (c *chores) loop(ctx context.Context) error {
 	c.res.Log.Info("polling", "outboxes", len(c.tables), "source", c.res.Config.Source.Name,
 		"hint", "to see an event: tidegate explain ID, or tidegate console")
 
-	prepared := sync.OnceFunc(func() { close(c.prepared) })
-	for pace := c.newPace(); ; {
+	for pace := newPace(c.res.Config.Poll); ; {
 		ids := c.idsOnce(ctx)
-		if err := c.beginPass(ctx, func(ctx context.Context, t *table) error { return c.checkMapping(ctx, t, ids) }); err != nil {
+		if err := c.worker.beginPass(ctx, func(t *table) error { return c.checkMapping(ctx, t, ids) }); err != nil {
 			return err
 		}
-		prepared()
+		c.prepared()
 
 		before, err := c.beforePass(ctx)
 		if err != nil {
 			return err
 		}
-		done, err := c.pass(ctx, c.pollInPass)
+		done, err := c.worker.pass(ctx, c.pollInPass)
 		if err != nil {
 			return err
 		}
@@ -119,7 +140,7 @@ func (c *chores) beforePass(ctx context.Context) (done passResult, err error) {
 		return done, err
 	}
 
-	changed, err := c.carryOutRequests(ctx)
+	changed, err := c.requests.carryOutRequests(ctx)
 	if err != nil {
 		return done, fmt.Errorf("carry out requests of commands: %w", err)
 	}
@@ -131,7 +152,7 @@ func (c *chores) beforePass(ctx context.Context) (done passResult, err error) {
 // PostgreSQL.
 func (c *chores) afterPass(ctx context.Context) error {
 	c.res.Health.Beat()
-	c.showParked()
+	c.parked.show()
 	if err := c.followAddress(ctx); err != nil {
 		return err
 	}
@@ -162,4 +183,23 @@ func (c *chores) extendLull(delay time.Duration) {
 
 // mayPoll reports whether the first worker may begin a batch of a table now. Unlike the other workers, it may also try an outbox that is
 // stopped for lost marks, once it is time to check that again.
-func (c *chores) mayPoll(t *table) bool { return c.isPollable(t) && !t.waitsForMarks() }
+func (c *chores) mayPoll(t *table) bool { return c.worker.isPollable(t) && !t.waitsForMarks() }
+
+// rest makes the first worker sleep between two passes. It wakes up to call presence.show whenever that is due, so that a starting
+// instance still gets its answer. It returns early only with an error.
+func (c *chores) rest(ctx context.Context, lasts time.Duration) error {
+	end := time.Now().Add(lasts)
+	for {
+		pause := min(listenEvery, c.presence.untilListening())
+		if max(pause, 0) >= time.Until(end) {
+			break
+		}
+		if err := retry.Sleep(ctx, pause); err != nil {
+			return err
+		}
+		if err := c.presence.show(ctx, c.res, c.db.Conn); err != nil {
+			return err
+		}
+	}
+	return retry.Sleep(ctx, time.Until(end))
+}

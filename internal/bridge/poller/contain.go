@@ -20,14 +20,14 @@ import (
 //
 // The rollback may undo the marks of stored rows. The batch records still list those rows, so the next batch finds them in the stream.
 func (w *worker) contain(ctx context.Context, t *table, err error) error {
-	if err == nil || ctx.Err() != nil || w.sql.IsClosed() {
+	if err == nil || ctx.Err() != nil || w.db.IsClosed() {
 		return err
 	}
 	if kvrecord.StopsOneOutbox(err) { // a record of this outbox is damaged, and it waits until that is repaired: see table.paused
 		w.res.ReportDamage(err)
-		return w.rollback(ctx)
+		return w.db.rollback(ctx)
 	}
-	if !concernsOneOutbox(err) || w.rollback(ctx) != nil {
+	if !concernsOneOutbox(err) || w.db.rollback(ctx) != nil {
 		return err
 	}
 	w.budget.Add(-w.budget.Used()) // a failed look-up may have left the memory of its rows counted
@@ -79,7 +79,7 @@ func (w *worker) stop(t *table, err error, final bool) error {
 // setBackLocked sets an outbox back after a lock timeout. It also sets back every other outbox that pg_locks shows as locked. One
 // migration often locks many, and finding each by a try would cost one lock_timeout each.
 func (w *worker) setBackLocked(ctx context.Context, t *table) error {
-	locked, err := findLocked(ctx, w.sql, w.res.Source)
+	locked, err := findLocked(ctx, w.db.Conn, w.res.Source)
 	if err != nil {
 		return err
 	}

@@ -62,7 +62,7 @@ func (w *worker) finishUpdated(ctx context.Context, b *batch) error {
 	}
 	var ids, versions []int64
 	parts, changed := slices.Collect(maps.Keys(b.read)), false
-	err := w.query(ctx, b.table, b.sql.Listed(true), []any{parts, slices.Collect(maps.Keys(published))}, func(r *row) bool {
+	err := b.query(ctx, b.sql.Listed(true), []any{parts, slices.Collect(maps.Keys(published))}, func(r *row) bool {
 		if was := published[r.id]; was != nil && was.rowIdentity == r.rowIdentity && was.digest == b.digestOf(r) {
 			ids, versions = append(ids, r.id), append(versions, r.version)
 		} else if was != nil {
@@ -73,7 +73,7 @@ func (w *worker) finishUpdated(ctx context.Context, b *batch) error {
 	if err != nil {
 		return err
 	}
-	if _, err := w.sql.Exec(ctx, prepareFinish); err != nil { // set a new savepoint, so that a lock timeout does not undo the marks so far
+	if _, err := w.db.Exec(ctx, prepareFinish); err != nil { // set a new savepoint, so that a lock timeout does not undo the marks so far
 		return err
 	}
 	done, err := w.finishRows(ctx, b.table, b.sql.FinishListed(), parts, ids, versions)

@@ -10,16 +10,16 @@ import (
 )
 
 // beginBatchByHand locks all partitions, and reads their rows. It publishes nothing, and leaves the transaction open.
-func (s *stepped) beginBatchByHand(p *chores) *batch {
+func (s *stepped) beginBatchByHand(p *lead) *batch {
 	s.Helper()
 	t := p.tables[0]
 	t.limit = 1000
-	parts, _, err := p.takeLocks(s.Context(), t, t.beginBatch(), outboxsql.ClaimAll(t.Table.Name))
+	parts, _, err := t.takeLocks(s.Context(), t.beginBatch(), outboxsql.ClaimAll(t.Table.Name))
 	s.must(err)
-	_, limit := newTimeLimit(s.Context(), p.whyOverdue)
+	_, limit := newTimeLimit(s.Context(), p.sender.whyOverdue)
 	s.Cleanup(func() { limit.timer.Stop() })
 	b := &batch{table: t, timeLimit: limit, read: map[int32]*unpublished{}, newest: map[aggregateName]*publish.Message{}}
-	s.must(p.fill(s.Context(), b, parts, p.parked.blocked(t)))
+	s.must(b.fill(s.Context(), parts, p.parked, p.budget))
 	return b
 }
 

@@ -28,7 +28,7 @@ type clash struct {
 
 // checkForeignRows reports whether marking or deleting the rows hits no others. If it would, it stops the outbox and ends the transaction.
 // postgres_fdw uses one remote snapshot for the whole transaction, so the result holds until the commit.
-func (w *worker) checkForeignRows(ctx context.Context, t *table, rows []*row) (safe bool, err error) {
+func (t *table) checkForeignRows(ctx context.Context, rows []*row) (safe bool, err error) {
 	var foreign []*row
 	for _, r := range rows {
 		if r.isForeign() {
@@ -40,7 +40,7 @@ func (w *worker) checkForeignRows(ctx context.Context, t *table, rows []*row) (s
 	}
 	found := &clash{rows: finishArgs(foreign)[:2], seenAt: time.Now()}
 	var name string
-	err = w.sql.QueryRow(ctx, t.sql.SharedCtid(), found.rows...).Scan(&name)
+	err = t.db.QueryRow(ctx, t.sql.SharedCtid(), found.rows...).Scan(&name)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return true, nil
 	}
@@ -49,56 +49,63 @@ func (w *worker) checkForeignRows(ctx context.Context, t *table, rows []*row) (s
 	}
 	seen := polled.ClashSeen(name, t.described.Marks)
 	if t.clash.Swap(found) == nil {
-		w.res.Log.Error("outbox is stopped", "table", t.Table.Name, "reason", seen, "hint", polled.ForeignFix)
+		t.res.Log.Error("outbox is stopped", "table", t.Table.Name, "reason", seen, "hint", polled.ForeignFix)
 	}
-	w.showClash(t, "rows of "+t.Table.Name+" are not published: "+seen+"; "+polled.ForeignFix)
-	_, err = w.sql.Exec(ctx, "rollback")
+	t.showClash("rows of " + t.Table.Name + " are not published: " + seen + "; " + polled.ForeignFix)
+	_, err = t.db.Exec(ctx, "rollback")
 	return false, err
 }
 
 // showClash reports to health that a clash has stopped an outbox, and why. An empty reason ends the report.
-func (w *worker) showClash(t *table, why string) {
-	w.res.Health.Degrade(health.ProblemForeign+" table of "+t.Table.Name, why)
-}
-
-// checkClashes looks at each outbox that a clash has stopped, and lets it be polled again if its rows no longer share a ctid with
-// others. Only the first worker calls it.
-func (c *chores) checkClashes(ctx context.Context) error {
-	for _, t := range c.tables {
-		was := t.clash.Load()
-		if was == nil || c.setbacks.has(t) || time.Since(was.seenAt) < clashEvery {
-			continue
-		}
-		gone, err := c.isGone(ctx, t, was)
-		if err := c.contain(ctx, t, err); err != nil {
-			return fmt.Errorf("check rows of foreign tables of %s: %w", t.Table.Name, err)
-		}
-		if !gone {
-			t.clash.Store(&clash{rows: was.rows, seenAt: time.Now()})
-			continue
-		}
-		c.showClash(t, "") // before the workers go on, or it could erase their report of a new clash
-		t.clash.Store(nil)
-		c.res.Log.Info("outbox is polled again", "table", t.Table.Name)
-	}
-	return nil
+func (t *table) showClash(why string) {
+	t.res.Health.Degrade(health.ProblemForeign+" table of "+t.Table.Name, why)
 }
 
 // isGone reports whether a clash is over, because none of its rows shares its ctid with another row any more. It is false after an
 // error. It uses a transaction of its own.
-func (c *chores) isGone(ctx context.Context, t *table, was *clash) (bool, error) {
+func (t *table) isGone(ctx context.Context, was *clash) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, batchTimeout)
 	defer cancel()
-	if err := c.begin(ctx); err != nil {
+	if err := t.db.begin(ctx); err != nil {
 		return false, err
 	}
-	found, err := c.sql.Exec(ctx, t.sql.SharedCtid(), was.rows...)
+	found, err := t.db.Exec(ctx, t.sql.SharedCtid(), was.rows...)
 	if err != nil {
 		return false, err
 	}
-	_, err = c.sql.Exec(ctx, "rollback")
+	_, err = t.db.Exec(ctx, "rollback")
 	return err == nil && found.RowsAffected() == 0, err
 }
 
 // isForeign reports whether the row was read through postgres_fdw, which gives it no xmin.
 func (r *row) isForeign() bool { return r.xmin == 0 }
+
+// checkClashes looks at each outbox that a clash has stopped, and lets it be polled again if its rows no longer share a ctid with
+// others.
+func (c *chores) checkClashes(ctx context.Context) error {
+	for _, t := range c.tables {
+		if c.setbacks.has(t) {
+			continue
+		}
+		if err := c.worker.contain(ctx, t, t.checkClash(ctx)); err != nil {
+			return fmt.Errorf("check rows of foreign tables of %s: %w", t.Table.Name, err)
+		}
+	}
+	return nil
+}
+
+// checkClash ends the table's clash if that is over. It looks once in clashEvery.
+func (t *table) checkClash(ctx context.Context) error {
+	was := t.clash.Load()
+	if was == nil || time.Since(was.seenAt) < clashEvery {
+		return nil
+	}
+	if gone, err := t.isGone(ctx, was); !gone {
+		t.clash.Store(&clash{rows: was.rows, seenAt: time.Now()})
+		return err
+	}
+	t.showClash("") // before the workers go on, or it could erase their report of a new clash
+	t.clash.Store(nil)
+	t.res.Log.Info("outbox is polled again", "table", t.Table.Name)
+	return nil
+}

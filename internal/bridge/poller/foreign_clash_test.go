@@ -35,7 +35,7 @@ func TestNoRowIsMarkedWhileItSharesItsRemoteCtid(t *testing.T) {
 		entry.State = parking.Discarded
 		discarded = append(discarded, entry)
 	}
-	finished, err := p.finishDiscarded(t.Context(), outbox, discarded, map[string]bool{})
+	finished, err := p.chores.requests.finishDiscarded(t.Context(), outbox, discarded, map[string]bool{})
 	s.must(err)
 	if left := s.pending(); finished || !slices.Equal(left, []string{"1", "2"}) {
 		t.Fatalf("the discarded row counts as finished: %t; the pending rows are %v", finished, left)
@@ -43,7 +43,7 @@ func TestNoRowIsMarkedWhileItSharesItsRemoteCtid(t *testing.T) {
 
 	isStopped := func() bool {
 		outbox.clash.Store(&clash{rows: outbox.clash.Load().rows}) // its check is due
-		s.must(p.checkClashes(t.Context()))
+		s.must(p.chores.checkClashes(t.Context()))
 		return outbox.clash.Load() != nil
 	}
 	if !isStopped() {

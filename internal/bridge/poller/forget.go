@@ -12,15 +12,15 @@ import (
 // in the table. Otherwise the next batch would not know that the row was discarded, and would try to publish it.
 //
 // done means that the request is answered. Otherwise the caller tries again later. Any number of instances may do this, also repeatedly.
-func (c *chores) forget(ctx context.Context, r *request) (done bool, err error) {
+func (q *requests) forget(ctx context.Context, r *request) (done bool, err error) {
 	answer := parking.Answer{Refused: map[int]string{}, Finished: len(r.Rows), Done: true}
 	entries := map[*table][]*parking.Row{}
 	for i, ref := range r.Rows {
-		entry := c.parked.rows[ref.Name]
+		entry := q.parked.named(ref.Name)
 		if entry == nil || entry.State != parking.Discarded { // it is removed already, or is not discarded, which bucket.Forget refuses
 			continue
 		}
-		if t := c.tableOf(entry); t != nil {
+		if t := q.tableOf(entry); t != nil {
 			entries[t] = append(entries[t], entry)
 		} else {
 			answer.Refused[i] = parking.RefusedUnconfigured(entry.Table)
@@ -29,8 +29,8 @@ func (c *chores) forget(ctx context.Context, r *request) (done bool, err error) 
 
 	reused := map[string]bool{}
 	for t, discarded := range entries {
-		if finished, err := c.finishDiscarded(ctx, t, discarded, reused); err != nil || !finished {
-			return false, c.contain(ctx, t, err)
+		if finished, err := q.finishDiscarded(ctx, t, discarded, reused); err != nil || !finished {
+			return false, q.worker.contain(ctx, t, err)
 		}
 	}
 	for i, ref := range r.Rows {
@@ -39,10 +39,10 @@ func (c *chores) forget(ctx context.Context, r *request) (done bool, err error) 
 		}
 	}
 
-	if err := bucket.Forget(ctx, c.res, bucket.Polled(), r.Rows, answer.Refused, c.res.Health.Beat); err != nil {
+	if err := bucket.Forget(ctx, q.res, bucket.Polled(), r.Rows, answer.Refused, q.res.Health.Beat); err != nil {
 		return false, errorpolicy.FromNATS(err)
 	}
-	return true, c.answer(ctx, r, &answer, 0)
+	return true, q.answer(ctx, r, &answer, 0)
 }
 
 // finishDiscarded reports whether the rows of all entries are marked or deleted, so that the entries may be removed. In doubt it returns
@@ -52,32 +52,32 @@ func (c *chores) forget(ctx context.Context, r *request) (done bool, err error) 
 // if it can lock all partitions. It then still returns false, and the next call finds them gone.
 //
 // If a new row has taken the id of an entry, it leaves that row alone, and adds the entry's name to reused.
-func (c *chores) finishDiscarded(ctx context.Context, t *table, entries []*parking.Row, reused map[string]bool) (finished bool, err error) {
-	if c.setbacks.has(t) || t.waitsForMarks() {
+func (q *requests) finishDiscarded(ctx context.Context, t *table, entries []*parking.Row, reused map[string]bool) (finished bool, err error) {
+	if q.setbacks.has(t) || t.waitsForMarks() {
 		return false, nil
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, batchTimeout, errUnknownOutcome)
 	defer cancel()
-	if err := c.begin(ctx); err != nil {
+	if err := q.db.begin(ctx); err != nil {
 		return false, err
 	}
-	if locked, err := c.lockTable(ctx, t); !locked {
+	if locked, err := t.lockTable(ctx); !locked {
 		return false, err
 	}
 	// Mark no row if a migration has lost the table's marks. checkMarks would take one new mark as proof that they are intact, and all old
 	// rows would be published again.
-	if intact, err := c.checkMarks(ctx, t); !intact {
+	if intact, err := t.checkMarks(ctx); !intact {
 		return false, err
 	}
-	parts, err := c.lockAll(ctx, t)
+	parts, err := t.lockAll(ctx)
 	if err != nil {
 		return false, err
 	}
-	if _, err := c.getMapping(ctx, t); err != nil {
+	if _, err := t.getMapping(ctx); err != nil {
 		return false, err
 	}
 
-	found, err := c.locate(ctx, t, entries)
+	found, err := t.locate(ctx, entries)
 	if err != nil {
 		return false, err
 	}
@@ -93,17 +93,17 @@ func (c *chores) finishDiscarded(ctx context.Context, t *table, entries []*parki
 	}
 
 	if len(rows) > 0 && len(parts) == partitions && t.agreed {
-		safe, err := c.checkForeignRows(ctx, t, rows)
+		safe, err := t.checkForeignRows(ctx, rows)
 		if !safe {
 			return false, err
 		}
-		if _, err := c.sql.Exec(ctx, prepareFinish); err != nil {
+		if _, err := q.db.Exec(ctx, prepareFinish); err != nil {
 			return false, err
 		}
-		if _, err := c.finishRows(ctx, t, t.sql.Finish(), finishArgs(rows)...); err != nil {
+		if _, err := q.worker.finishRows(ctx, t, t.sql.Finish(), finishArgs(rows)...); err != nil {
 			return false, err
 		}
 	}
-	_, err = c.sql.Exec(ctx, "commit")
+	_, err = q.db.Exec(ctx, "commit")
 	return len(rows) == 0 && t.agreed, err
 }

@@ -25,7 +25,7 @@ func TestADiscardedRowIsForgottenOnlyAfterItIsSafelyMarked(t *testing.T) {
 
 	want := func(when string, finished bool, pending ...string) {
 		t.Helper()
-		got, err := p.finishDiscarded(t.Context(), outbox, entries, map[string]bool{})
+		got, err := p.chores.requests.finishDiscarded(t.Context(), outbox, entries, map[string]bool{})
 		s.must(err)
 		if left := s.pending(); got != finished || !slices.Equal(left, pending) {
 			t.Fatalf("%s: the entry may be removed: %t; the pending rows are %v", when, got, left)
@@ -40,11 +40,11 @@ func TestADiscardedRowIsForgottenOnlyAfterItIsSafelyMarked(t *testing.T) {
 	want("the outbox waits for its marks", false, "2")
 	outbox.markStop.Store(nil)
 
-	s.must(other.begin(t.Context()))
-	_, err := other.lockAll(t.Context(), other.tables[0])
+	s.must(other.db.begin(t.Context()))
+	_, err := other.tables[0].lockAll(t.Context())
 	s.must(err)
 	want("a batch is running", false, "2")
-	s.must(other.rollback(t.Context()))
+	s.must(other.db.rollback(t.Context()))
 
 	recorded := outbox.mapping
 	outbox.mapping = "another"

@@ -35,11 +35,11 @@ func TestABatchEndsAsSoonAsAnOutcomeIsUnknown(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				p := &worker{
+				p := &sender{
 					res:  &instance.Resources{Link: liveness.NewLink(), Health: health.NewHealth(0), Metrics: metrics.New("s"), Stats: metrics.NewStats()},
-					acks: &publish.Acks{}, sender: &atomicSender{Sender: silentServer{}}, budget: inflight.NewBudget(1 << 20),
+					acks: &publish.Acks{}, atomics: &atomicSender{Sender: silentServer{}}, budget: inflight.NewBudget(1 << 20),
 				}
-				p.publisher = ordered.New(p.sender, "inbox", ordered.Options{AckTimeout: ackTimeout})
+				p.publisher = ordered.New(p.atomics, "inbox", ordered.Options{AckTimeout: ackTimeout})
 				var r ordered.Row
 				r.Stream = &publish.Stream{Name: "S"}
 				p.publisher.Add(&r, time.Now())
@@ -63,8 +63,8 @@ func TestABatchEndsAsFullOnlyIfEveryOutcomeIsKnown(t *testing.T) {
 	r := newStepped(t).resources(bySequence)
 	r.Link.Lost(nil)
 	for refused, want := range map[int]error{0: errUnknownOutcome, 1: errAtomicRefused} {
-		p := &worker{res: r, acks: &publish.Acks{}, sender: &atomicSender{Sender: silentServer{}, refused: refused}}
-		p.publisher = ordered.New(p.sender, "inbox", ordered.Options{})
+		p := &sender{res: r, acks: &publish.Acks{}, atomics: &atomicSender{Sender: silentServer{}, refused: refused}}
+		p.publisher = ordered.New(p.atomics, "inbox", ordered.Options{})
 		p.publisher.Add(&ordered.Row{Row: publish.Row{Stream: r.Bucket}}, time.Now())
 
 		if err := p.drain(t.Context(), errStreamFull); !errors.Is(err, want) {

@@ -24,7 +24,7 @@ func TestDrawnInterruptionsRepeatNoRow(t *testing.T) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			dice := rand.New(rand.NewPCG(uint64(seed), 0))
 			s := newStepped(t)
-			instances := []*chores{s.open(mappings[seed%4]), s.open(mappings[seed%4])}
+			instances := []*lead{s.open(mappings[seed%4]), s.open(mappings[seed%4])}
 			want := map[string][]int{}
 			insert := func(rows int) {
 				for range rows {
@@ -152,7 +152,7 @@ func TestParkedRowsHoldTheirAggregatesUnderAnotherMapping(t *testing.T) {
 	s.drain(p, 100)
 	s.wantStored(map[string][]int{"d": {7}})
 
-	_, err := p.carryOutRequests(t.Context())
+	_, err := p.chores.requests.carryOutRequests(t.Context())
 	s.must(err)
 	s.drain(p, 100)
 	s.wantStored(map[string][]int{"a": {1, 2}, "b": {4}, "d": {7}})
@@ -193,7 +193,7 @@ func TestARequestGoesOnWhereAFullStreamHasStoppedIt(t *testing.T) {
 	s.exec("DELETE FROM outbox WHERE id = '3'")
 	for _, limit := range []int{5, 5, -1} {
 		s.limitStream(limit)
-		_, done, err := p.carryOutRequest(t.Context(), r)
+		_, done, err := p.chores.requests.carryOutRequest(t.Context(), r)
 		if err != nil || done != (limit < 0) {
 			t.Fatalf("with room for %d messages, the request is done: %t, %v", limit, done, err)
 		}
@@ -227,7 +227,7 @@ func TestALossOfAnotherInstanceIsFoundAndAccepted(t *testing.T) {
 	s.must(err)
 	s.must(lost.Remove(t.Context(), s.conn))
 	s.must(watched.checkFully(t.Context(), idle.tables[0].Stream))
-	s.must(idle.loadParked(t.Context()))
+	s.must(idle.parked.load(t.Context()))
 	if watched.lostUpTo() != 1 || len(idle.parked.rows) > 0 {
 		t.Errorf("messages count as lost up to %d, and %d rows as parked; want 1 and 0", watched.lostUpTo(), len(idle.parked.rows))
 	}
@@ -238,10 +238,10 @@ func TestAMappingIsReplacedOnlyAfterItsInstancesHaveStopped(t *testing.T) {
 	s := newStepped(t)
 	s.insert("a", 1)
 	waiting, running := s.open(byTime), s.open(bySequence)
-	checkLater := func(p *chores, want bool, when string) {
+	checkLater := func(p *lead, want bool, when string) {
 		outbox := p.tables[0]
 		outbox.checkedAt, outbox.askedAt = time.Time{}, time.Now().Add(-time.Hour)
-		if err := p.negotiate(t.Context(), outbox); err != nil || outbox.agreed != want {
+		if err := outbox.negotiate(t.Context(), p.chores.replaceMapping); err != nil || outbox.agreed != want {
 			t.Fatalf("%s: agreed is %t, %v", when, outbox.agreed, err)
 		}
 	}
@@ -250,11 +250,11 @@ func TestAMappingIsReplacedOnlyAfterItsInstancesHaveStopped(t *testing.T) {
 	checkLater(running, true, "at the answer")
 	checkLater(waiting, false, "after the answer")
 
-	_, _, err := running.takeLocks(t.Context(), running.tables[0], beginByIndex, outboxsql.ClaimFirst("public.outbox", []int32{7}, 1))
+	_, _, err := running.tables[0].takeLocks(t.Context(), beginByIndex, outboxsql.ClaimFirst("public.outbox", []int32{7}, 1))
 	s.must(err)
 	checkLater(waiting, false, "during a batch")
 
-	_, err = running.sql.Exec(t.Context(), "rollback")
+	_, err = running.db.Exec(t.Context(), "rollback")
 	s.must(err)
 	checkLater(waiting, true, "without an answer")
 }
@@ -268,9 +268,9 @@ func TestADiscardSparesRowsThatTheOperatorHasNotSeen(t *testing.T) {
 	entry := func() *parking.Row { return slices.Collect(maps.Values(p.parked.rows))[0] }
 	ask := func(action parking.Action, seen *parking.Row, want parking.State) {
 		t.Helper()
-		_, _, err := p.carryOutRequest(t.Context(), &request{&parking.Request{Action: action, Rows: []parking.Ref{seen.Ref()}}, seen.Revision})
+		_, _, err := p.chores.requests.carryOutRequest(t.Context(), &request{&parking.Request{Action: action, Rows: []parking.Ref{seen.Ref()}}, seen.Revision})
 		s.must(err)
-		s.must(p.loadParked(t.Context()))
+		s.must(p.parked.load(t.Context()))
 		if len(p.parked.rows) != 1 || entry().State != want {
 			t.Fatalf("after %s, the row is not %s", action, want)
 		}

@@ -15,14 +15,14 @@ import (
 // It writes the batch records. If the previous ones show an interruption, it searches the stream, and notes in each row what it has
 // found. skipStored acts on that. It also decides whether atomic batches are allowed: not after an interruption, nor soon after a
 // refusal.
-func (w *worker) findStored(ctx context.Context, b *batch) error {
+func (s *sender) findStored(ctx context.Context, b *batch) error {
 	state, err := b.lookUp(ctx)
 	if err != nil {
 		return err
 	}
-	write := w.writeRecords
+	write := s.records.writeRecords
 	if b.sql.ByID {
-		write = w.writeRecordsByID
+		write = s.records.writeRecordsByID
 	}
 	after, err := write(ctx, b, state.Last)
 	if err != nil {
@@ -30,18 +30,18 @@ func (w *worker) findStored(ctx context.Context, b *batch) error {
 	}
 
 	isRecorded := after != noneSent
-	after = min(after, w.unrecordedFrom(b, state.Last))
-	w.preparer.SetTail(b.Stream, nil) // with a tail, the Preparer would skip a row for its id alone: see claims
-	w.allowAtomic(after == noneSent && time.Since(b.refusedAt) > singleFor)
+	after = min(after, s.unrecordedFrom(b, state.Last))
+	s.preparer.SetTail(b.Stream, nil) // with a tail, the Preparer would skip a row for its id alone: see claims
+	s.allowAtomic(after == noneSent && time.Since(b.refusedAt) > singleFor)
 	if after == noneSent {
 		return nil
 	}
-	tail, err := w.readTail(ctx, b, after, state)
+	tail, err := s.readTail(ctx, b, after, state)
 	if err != nil {
 		return err
 	}
 	if isRecorded || tail.Count > 0 {
-		w.res.Log.Info("read stored messages of an interrupted batch", "stream", b.Stream.Name, "messages", tail.Count, "after", after)
+		s.res.Log.Info("read stored messages of an interrupted batch", "stream", b.Stream.Name, "messages", tail.Count, "after", after)
 	}
 	if !b.replaces() { // a stream with a limit for each subject may lose the found messages to this very batch
 		b.tail = tail
@@ -56,7 +56,7 @@ func (w *worker) findStored(ctx context.Context, b *batch) error {
 			r.Pub.SetLookedUp(b.lookedUp)
 		}
 	}
-	return w.classifyOvertaken(ctx, b)
+	return s.classifyOvertaken(ctx, b)
 }
 
 // unrecordedFrom covers the case that the bucket was lost, with its batch records, while the stream has kept its messages. A batch may
@@ -65,16 +65,16 @@ func (w *worker) findStored(ctx context.Context, b *batch) error {
 //
 // It returns the stream sequence after which to search. It returns noneSent if the session has begun with a stream record or an empty
 // stream, or if the stream has grown by more than mostRead since. end is the stream's last sequence.
-func (w *worker) unrecordedFrom(b *batch, end uint64) uint64 {
+func (s *sender) unrecordedFrom(b *batch, end uint64) uint64 {
 	const mostRead = 20_000
-	foundEnd := w.streams.byName[b.StreamName].endWithoutRecord(end)
+	foundEnd := s.streams.of(b.StreamName).endWithoutRecord(end)
 	if foundEnd == 0 || end > foundEnd+mostRead {
 		return noneSent
 	}
 
 	for part := range b.read {
-		if w.batchRecords[w.recordKey(b.table, part)].replaced.At.IsZero() {
-			inFlight := uint64(workers * w.res.Config.Poll.Batch)
+		if s.records.last(b.table, part).replaced.At.IsZero() {
+			inFlight := uint64(workers * s.res.Config.Poll.Batch)
 			return foundEnd - min(foundEnd, inFlight)
 		}
 	}
@@ -95,8 +95,8 @@ func (b *batch) lookUp(ctx context.Context) (publish.State, error) {
 //
 // During a long read, delayed messages of the interrupted batch may still be stored, and their ids may leave the duplicate window.
 // So it reads the new end of the stream again, until one pass takes less than a quarter of that window, or no more can arrive.
-func (w *worker) readTail(ctx context.Context, b *batch, after uint64, state publish.State) (*publish.Tail, error) {
-	source, ids := w.res.Config.Source.Name, make(map[string]bool, len(b.rows))
+func (s *sender) readTail(ctx context.Context, b *batch, after uint64, state publish.State) (*publish.Tail, error) {
+	source, ids := s.res.Config.Source.Name, make(map[string]bool, len(b.rows))
 	for _, r := range b.rows {
 		if r.Row != nil { // a row that is freed was sent already
 			ids[string(r.Event.ID)] = true
@@ -111,7 +111,7 @@ func (w *worker) readTail(ctx context.Context, b *batch, after uint64, state pub
 			if err != nil {
 				return nil, errorpolicy.FromNATS(err)
 			}
-			if err := b.timeLimit.extend(ctx, w.confirmLocks); err != nil {
+			if err := b.timeLimit.extend(ctx, s.db.confirmLocks); err != nil {
 				return nil, err
 			}
 			claimed, own := m.ID(source)
@@ -128,7 +128,7 @@ func (w *worker) readTail(ctx context.Context, b *batch, after uint64, state pub
 			}
 		}
 
-		if err := w.matchMessages(ctx, b.table, b.rows, found); err != nil {
+		if err := s.matchMessages(ctx, b.table, b.rows, found); err != nil {
 			return nil, err
 		}
 		for _, r := range b.rows {
@@ -164,22 +164,22 @@ func (b *batch) isQuiet() bool {
 // goes on with the others.
 //
 // No message may be in flight. For rows that a command has requested there is no batch to search for, and the error is errUnknownOutcome.
-func (w *worker) lookUpAgain(ctx context.Context) error {
-	if w.batch == nil {
+func (s *sender) lookUpAgain(ctx context.Context) error {
+	if s.batch == nil {
 		return errorpolicy.FromNATS(errUnknownOutcome)
 	}
-	after := w.batch.readUpTo
-	state, err := w.batch.lookUp(ctx)
+	after := s.batch.readUpTo
+	state, err := s.batch.lookUp(ctx)
 	if err != nil {
 		return err
 	}
-	tail, err := w.readTail(ctx, w.batch, after, state)
+	tail, err := s.readTail(ctx, s.batch, after, state)
 	if err != nil {
 		return err
 	}
 	now := time.Now()
-	for _, r := range w.publisher.Resolve([]*publish.Tail{tail}, now) {
-		w.stored(r, now)
+	for _, r := range s.publisher.Resolve([]*publish.Tail{tail}, now) {
+		s.stored(r, now)
 	}
 	return nil
 }

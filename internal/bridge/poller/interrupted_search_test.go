@@ -13,8 +13,8 @@ func TestFromWhereTheStreamIsSearchedAfterTheBucketWasLost(t *testing.T) {
 	for end, want := range map[uint64]uint64{5000: 4700, 25_000: 4700, 25_001: noneSent} {
 		p, b := batchOf(&row{})
 		p.res.Config.Poll.Batch = 100
-		p.streams = &Streams{byName: map[string]*watchedStream{"S": {lacksRecord: true, firstEnd: new(uint64(5000))}}}
-		if got := p.unrecordedFrom(b, end); got != want {
+		p.sender.streams = &Streams{byName: map[string]*watchedStream{"S": {lacksRecord: true, firstEnd: new(uint64(5000))}}}
+		if got := p.sender.unrecordedFrom(b, end); got != want {
 			t.Errorf("the stream ends at %d, and is read after %d", end, got)
 		}
 	}
@@ -22,7 +22,7 @@ func TestFromWhereTheStreamIsSearchedAfterTheBucketWasLost(t *testing.T) {
 
 func TestRequestedRowsWithAStaleSearchHaveAnUnknownOutcome(t *testing.T) {
 	p, _ := batchOf()
-	if err := p.lookUpAgain(t.Context()); !errors.Is(err, errUnknownOutcome) {
+	if err := p.sender.lookUpAgain(t.Context()); !errors.Is(err, errUnknownOutcome) {
 		t.Errorf("got %v", err)
 	}
 }
@@ -40,14 +40,14 @@ func TestASlowSearchIsRepeatedWhileMessagesMayArrive(t *testing.T) {
 		b := s.beginBatchByHand(p)
 		b.lookedUp = time.Now().Add(-30 * time.Minute)
 		b.quietSince = b.lookedUp.Add(-quietFor)
-		p.free(b.rows[:1]) // as if it was sent already
+		p.sender.free(b.rows[:1]) // as if it was sent already
 
-		_, err := p.readTail(t.Context(), b, 0, publish.State{})
+		_, err := p.sender.readTail(t.Context(), b, 0, publish.State{})
 		s.must(err)
 		if found := b.rows[1].message != nil; found != want {
 			t.Errorf("no message has come for %v, and the stream is read again: %t", quietFor, found)
 		}
-		s.must(p.rollback(t.Context()))
+		s.must(p.db.rollback(t.Context()))
 	}
 }
 
@@ -59,8 +59,8 @@ func TestNoAtomicBatchFollowsSoonAfterARefusal(t *testing.T) {
 		p.tables[0].refusedAt = refusedAt
 		s.insert("a", 1)
 		s.batch(p, 100)
-		if p.single != want {
-			t.Errorf("after a refusal at %v, messages are sent singly: %t", refusedAt, p.single)
+		if p.sender.single != want {
+			t.Errorf("after a refusal at %v, messages are sent singly: %t", refusedAt, p.sender.single)
 		}
 	}
 }

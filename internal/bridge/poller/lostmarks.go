@@ -11,7 +11,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/pg/privilege"
 	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
-	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 )
 
@@ -42,23 +41,23 @@ type markStop struct {
 //
 // The caller has just locked the table, which has read t.layout. While the mark is the recorded column, checkMarks makes no request to
 // either server.
-func (w *worker) checkMarks(ctx context.Context, t *table) (intact bool, err error) {
+func (t *table) checkMarks(ctx context.Context) (intact bool, err error) {
 	if t.layout.Mark != t.seenMark.MarkIdentity { // another poller may have recorded the column meanwhile
-		if _, err := w.getMapping(ctx, t); err != nil {
+		if _, err := t.getMapping(ctx); err != nil {
 			return false, err
 		}
 	}
 
 	if t.seenMark.MayBeLost(t.layout.Mark) {
 		began := time.Now()
-		lost, err := w.searchMarks(ctx, t)
+		lost, err := t.searchMarks(ctx)
 		if err != nil {
 			return false, fmt.Errorf("search for a marked row: %w", err)
 		}
 		if lost != nil {
-			hint := lost.Hint(kvrecord.DeleteCommand(w.mappingKey(t).Key))
-			w.stopForMarks(t, lost.Seen, hint, max(searchEvery, searchPause*time.Since(began)))
-			_, err = w.sql.Exec(ctx, "rollback")
+			hint := lost.Hint(kvrecord.DeleteCommand(t.mappingKey().Key))
+			t.stopForMarks(lost.Seen, hint, max(searchEvery, searchPause*time.Since(began)))
+			_, err = t.db.Exec(ctx, "rollback")
 			return false, err
 		}
 	}
@@ -66,11 +65,11 @@ func (w *worker) checkMarks(ctx context.Context, t *table) (intact bool, err err
 	if t.agreed && t.layout.Mark != t.seenMark.MarkIdentity {
 		seen := polled.SeenMark{MarkIdentity: t.layout.Mark}
 		if t.described.MarkColumn() != "" {
-			if seen.HadDone, err = outboxsql.MayHaveDone(ctx, w.sql, t.described); err != nil {
+			if seen.HadDone, err = outboxsql.MayHaveDone(ctx, t.db.Conn, t.described); err != nil {
 				return false, fmt.Errorf("look for marked rows: %w", err)
 			}
 		}
-		w.recordMark(ctx, t, seen)
+		t.recordMark(ctx, seen)
 	}
 
 	return true, nil
@@ -78,10 +77,10 @@ func (w *worker) checkMarks(ctx context.Context, t *table) (intact bool, err err
 
 // endMarkStop ends the stop of an outbox and its report, after checkMarks has found the marks intact. The caller still holds the
 // table's lock.
-func (c *chores) endMarkStop(t *table) {
-	c.showLostMarks(t, "")
+func (t *table) endMarkStop() {
+	t.showLostMarks("")
 	if t.markStop.Swap(nil) != nil {
-		c.res.Log.Info("outbox is polled again", "table", t.Table.Name)
+		t.res.Log.Info("outbox is polled again", "table", t.Table.Name)
 	}
 }
 
@@ -94,60 +93,60 @@ func (t *table) hasRecordedMark() bool {
 // searchMarks looks for a marked row, and returns nil if the marks are intact: see polled.CheckMarks. If that takes longer than
 // searchTimeout, the result says that they could not be checked, which stops the outbox too. It runs under a savepoint, so a timeout
 // does not end the transaction or release its locks.
-func (w *worker) searchMarks(ctx context.Context, t *table) (*polled.LostMarks, error) {
-	if err := w.sql.PgConn().Exec(ctx, "SAVEPOINT search; "+outboxsql.SetLocal(searchTimeout)).Close(); err != nil {
+func (t *table) searchMarks(ctx context.Context) (*polled.LostMarks, error) {
+	if err := t.db.PgConn().Exec(ctx, "SAVEPOINT search; "+outboxsql.SetLocal(searchTimeout)).Close(); err != nil {
 		return nil, err
 	}
-	lost, err := polled.CheckMarks(ctx, w.sql, t.described)
+	lost, err := polled.CheckMarks(ctx, t.db.Conn, t.described)
 	if outboxsql.TimedOut(err) {
 		lost, err = polled.UncheckedMarks(t.described), nil
 	}
 	if err != nil {
 		return nil, err
 	}
-	return lost, w.sql.PgConn().Exec(ctx, "ROLLBACK TO search; RELEASE search").Close()
+	return lost, t.db.PgConn().Exec(ctx, "ROLLBACK TO search; RELEASE search").Close()
 }
 
 // stopIfGrantWasDropped handles a "permission denied" for the table's lock, given as denial. A migration that replaces the column of the mark
 // also drops the privileges on that column. In that case it stops the outbox, reports the missing grants, and returns nil. If the column was
 // replaced since the poller has read the table's definition, it returns errMarkReplaced. In all other cases it returns denial.
-func (w *worker) stopIfGrantWasDropped(ctx context.Context, t *table, denial error) error {
-	layout, err := t.described.ReadLayout(ctx, w.sql, "")
-	if err != nil || !w.replacesRecordedMark(ctx, t.Outbox, layout.Mark) {
+func (t *table) stopIfGrantWasDropped(ctx context.Context, denial error) error {
+	layout, err := t.described.ReadLayout(ctx, t.db.Conn, "")
+	if err != nil || !t.replacesRecordedMark(ctx, layout.Mark) {
 		return denial
 	}
 	if layout.Mark.Replaces(t.layout.Mark) {
 		return errMarkReplaced
 	}
 
-	grants, err := privilege.Missing(ctx, w.sql.PgConn(), t.described.ToFinish())
+	grants, err := privilege.Missing(ctx, t.db.PgConn(), t.described.ToFinish())
 	if err != nil || len(grants) == 0 {
 		return denial
 	}
 	seen := "column " + layout.Mark.Name + " was replaced by a new column of that name, and the role may not " + polled.Finishes(t.described.Marks) + " rows"
-	w.stopForMarks(t, seen, privilege.Describe(grants), searchEvery)
+	t.stopForMarks(seen, privilege.Describe(grants), searchEvery)
 	return nil
 }
 
 // replacesRecordedMark reports whether mark is a new column with the name of the one in the mapping record, as after a migration that
 // has dropped and added it. It is false if the record cannot be read.
-func (w *worker) replacesRecordedMark(ctx context.Context, o *source.Outbox, mark outboxsql.MarkIdentity) bool {
-	r, _, err := readKey(ctx, w.res.Conn, w.mappingKey(&table{Outbox: o}))
+func (t *table) replacesRecordedMark(ctx context.Context, mark outboxsql.MarkIdentity) bool {
+	r, _, err := readKey(ctx, t.res.Conn, t.mappingKey())
 	return err == nil && mark.Replaces(r.Mark.MarkIdentity)
 }
 
 // stopForMarks stops an outbox because the column of its mark was replaced. It reports what was seen and the hint, and logs them
 // unless the hint is that of the last time. The first worker checks the table again after pause.
-func (w *worker) stopForMarks(t *table, seen, hint string, pause time.Duration) {
-	w.showLostMarks(t, "rows of "+t.Table.Name+" are not published: "+seen+"; "+hint)
+func (t *table) stopForMarks(seen, hint string, pause time.Duration) {
+	t.showLostMarks("rows of " + t.Table.Name + " are not published: " + seen + "; " + hint)
 	if was := t.markStop.Swap(&markStop{hint: hint, until: time.Now().Add(pause)}); was == nil || was.hint != hint {
-		w.res.Log.Error("outbox is stopped", "table", t.Table.Name, "reason", seen, "hint", hint)
+		t.res.Log.Error("outbox is stopped", "table", t.Table.Name, "reason", seen, "hint", hint)
 	}
 }
 
 // showLostMarks reports to health that an outbox is stopped because the column of its mark was replaced. An empty reason ends the report.
-func (w *worker) showLostMarks(t *table, why string) {
-	w.res.Health.Degrade(health.ProblemMark+" of "+t.Table.Name, why)
+func (t *table) showLostMarks(why string) {
+	t.res.Health.Degrade(health.ProblemMark+" of "+t.Table.Name, why)
 }
 
 // waitsForMarks reports whether the outbox is stopped because the column of its mark was replaced, and the time for the next check has not
@@ -160,9 +159,9 @@ func (t *table) waitsForMarks() bool {
 // recordMarking notes in the mapping record that the column of the mark is in use, unless the record says so already. A batch calls it
 // before it publishes. In the other order, a crash could leave marks that the record does not know of, and checkMarks would not notice
 // their loss.
-func (w *worker) recordMarking(ctx context.Context, t *table) {
+func (t *table) recordMarking(ctx context.Context) {
 	if t.described.Marks && !t.seenMark.HadDone {
-		w.recordMark(ctx, t, polled.SeenMark{MarkIdentity: t.layout.Mark, HadDone: true})
+		t.recordMark(ctx, polled.SeenMark{MarkIdentity: t.layout.Mark, HadDone: true})
 	}
 }
 
@@ -170,8 +169,8 @@ func (w *worker) recordMarking(ctx context.Context, t *table) {
 // no migration can replace the column meanwhile.
 //
 // A failure is only logged, and the next batch tries again. The bucket may be full, and it gets room only if batches go on.
-func (w *worker) recordMark(ctx context.Context, t *table, seen polled.SeenMark) {
-	err := w.mappingKey(t).Change(ctx, slotlock.None, w.res.Conn, func(r mappingRecord) mappingRecord {
+func (t *table) recordMark(ctx context.Context, seen polled.SeenMark) {
+	err := t.mappingKey().Change(ctx, slotlock.None, t.res.Conn, func(r mappingRecord) mappingRecord {
 		// If another poller has already recorded that this column has marked rows, do not overwrite that. A later loss of the marks would
 		// go unnoticed.
 		saysMore := r.Mark.MarkIdentity == seen.MarkIdentity && r.Mark.HadDone
@@ -181,7 +180,7 @@ func (w *worker) recordMark(ctx context.Context, t *table, seen polled.SeenMark)
 		return r
 	})
 	if err != nil {
-		w.res.Log.Debug("cannot record the column of the mark", "table", t.Table.Name, "error", err)
+		t.res.Log.Debug("cannot record the column of the mark", "table", t.Table.Name, "error", err)
 		return
 	}
 	t.seenMark = seen

@@ -10,7 +10,7 @@ import (
 )
 
 // stoppedBecause returns why a poller reports that its outbox is stopped, or "".
-func stoppedBecause(p *chores) string {
+func stoppedBecause(p *lead) string {
 	for _, problem := range p.res.Health.Readiness().Degraded {
 		if problem.What == "mark of public.outbox" {
 			return problem.Why
@@ -41,7 +41,7 @@ func TestOutboxStopsUntilItsLostMarksAreBack(t *testing.T) {
 			if name == "only" {
 				s.exec("INSERT INTO outbox (key, published_at) VALUES ('of another relay', true)")
 			}
-			if _, _, err := p.poll(t.Context(), p.tables[0]); !errors.Is(err, errorpolicy.ErrOutboxChanged) {
+			if _, _, err := p.chores.poll(t.Context(), p.tables[0]); !errors.Is(err, errorpolicy.ErrOutboxChanged) {
 				t.Fatalf("the running poller ends its batch with %v", err)
 			}
 			p.close()
@@ -79,9 +79,9 @@ func TestMarksOfAFormerRelayAreGuardedUntilTheRecordIsDeleted(t *testing.T) {
 
 	bucket, err := s.conn.JetStream().KeyValue(t.Context(), publish.ParkedBucket)
 	s.must(err)
-	s.must(bucket.Delete(t.Context(), p.mappingKey(p.tables[0]).Key))
+	s.must(bucket.Delete(t.Context(), p.tables[0].mappingKey().Key))
 	s.drain(p, 10)
-	s.must(p.negotiate(t.Context(), p.tables[0]))
+	s.must(p.tables[0].negotiate(t.Context(), p.chores.replaceMapping))
 	s.drain(p, 10)
 	s.wantStored(map[string][]int{"a": {1}})
 }

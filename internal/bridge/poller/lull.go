@@ -101,7 +101,7 @@ func (w *worker) sitOutLull(ctx context.Context, published bool) error {
 		if time.Since(usedAt) >= keepAliveEvery {
 			left = min(left, w.presence.untilListening()-keepAliveLead)
 			if w.presence.takeTurn(keepAliveLead) {
-				if err := w.listen(ctx); err != nil {
+				if err := w.presence.listen(ctx, w.res, w.db.Conn); err != nil {
 					return fmt.Errorf("check an idle connection: %w", err)
 				}
 				usedAt = time.Now()

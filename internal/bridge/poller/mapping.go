@@ -57,24 +57,33 @@ const answerWithin = 3 * time.Second
 // answerWithin, or it would count as stopped.
 const agreeEvery = answerWithin / 2
 
-func (w *worker) mappingKey(t *table) kvrecord.Record[mappingRecord] {
-	return records.MappingRecord[mappingRecord](w.res.Config.Source.Name, t.Table.Name)
+func (t *table) mappingKey() kvrecord.Record[mappingRecord] {
+	return records.MappingRecord[mappingRecord](t.res.Config.Source.Name, t.Table.Name)
 }
 
 // getMapping reads the mapping record, and sets t.agreed to whether it has this worker's mapping. Revision is 0 if there is no record.
-func (w *worker) getMapping(ctx context.Context, t *table) (mappingRecord, error) {
-	r, version, err := readKey(ctx, w.res.Conn, w.mappingKey(t))
+func (t *table) getMapping(ctx context.Context) (mappingRecord, error) {
+	r, version, err := readKey(ctx, t.res.Conn, t.mappingKey())
 	r.Version = version
 	t.agreed = r.Mapping == t.mapping
 	t.seenMark = r.Mark
 	return r, err
 }
 
+// confirmMapping is getMapping for a batch. That is a check of the mapping too, so agree can skip its next read.
+func (t *table) confirmMapping(ctx context.Context) error {
+	recorded, err := t.getMapping(ctx)
+	if err == nil && t.agreed && !recorded.Asked {
+		t.checkedAt = time.Now()
+	}
+	return err
+}
+
 // putMapping writes the mapping record r, provided that the stored one is still at r.Version. It then updates r.Version, and sets
 // t.agreed to whether r has this worker's mapping. If another instance has written first, the error is publish.ErrChanged, and
 // t.agreed stays as it was.
-func (w *worker) putMapping(ctx context.Context, t *table, r *mappingRecord) (err error) {
-	r.Version, err = w.mappingKey(t).Write(ctx, slotlock.None, w.res.Conn, *r, r.Version)
+func (t *table) putMapping(ctx context.Context, r *mappingRecord) (err error) {
+	r.Version, err = t.mappingKey().Write(ctx, slotlock.None, t.res.Conn, *r, r.Version)
 	if errors.Is(err, publish.ErrChanged) {
 		return err
 	}
@@ -85,15 +94,15 @@ func (w *worker) putMapping(ctx context.Context, t *table, r *mappingRecord) (er
 // followMapping finds out whether this worker's mapping is the recorded one, and answers an instance that asks for another: see agree. If
 // another mapping is recorded, the worker does not publish the table. Unlike checkMapping, it never asks for a change, so any worker may
 // call it.
-func (w *worker) followMapping(ctx context.Context, t *table) error {
-	return w.unlessPaused(t, func() error { return w.agree(ctx, t) })
+func (t *table) followMapping(ctx context.Context) error {
+	return t.unlessPaused(func() error { return t.agree(ctx) })
 }
 
 // checkMapping checks whether the recorded mapping of a table is this instance's, and otherwise asks for a change: see negotiate. The
 // first time that the mapping is agreed, it also records in NATS how the outbox's message ids are formed.
 func (c *chores) checkMapping(ctx context.Context, t *table, ids idsReader) error {
-	return c.unlessPaused(t, func() error {
-		if err := c.negotiate(ctx, t); err != nil || !t.agreed || t.as.Table != "" {
+	return t.unlessPaused(func() error {
+		if err := t.negotiate(ctx, c.replaceMapping); err != nil || !t.agreed || t.as.Table != "" {
 			return err
 		}
 
@@ -102,12 +111,12 @@ func (c *chores) checkMapping(ctx context.Context, t *table, ids idsReader) erro
 		if err != nil {
 			return err
 		}
-		if err := c.setPolling(ctx, false); err != nil {
+		if err := c.db.setPolling(ctx, false); err != nil {
 			return err
 		}
-		as, err := c.res.Records().Under(slotlock.None).RecordIDs(ctx, c.sql, all, t.Outbox, t.described)
+		as, err := c.res.Records().Under(slotlock.None).RecordIDs(ctx, c.db.Conn, all, t.Outbox, t.described)
 		if err == nil {
-			c.amendOpening(t, func(o *opening) { o.as = as })
+			t.amendOpening(func(o *opening) { o.as = as })
 		}
 		return err
 	})
@@ -124,8 +133,8 @@ func (c *chores) idsOnce(ctx context.Context) idsReader {
 
 // unlessPaused calls check, which checks the mapping of a table. It does not if a record of the table in the bucket is known to be
 // damaged. In that case, and if check fails, it sets t.paused, and no batch of the table begins.
-func (w *worker) unlessPaused(t *table, check func() error) error {
-	if t.paused = w.res.WaitsForRecord(t.Table.Name); t.paused {
+func (t *table) unlessPaused(check func() error) error {
+	if t.paused = t.res.WaitsForRecord(t.Table.Name); t.paused {
 		return nil
 	}
 	if err := check(); err != nil {
@@ -138,14 +147,14 @@ func (w *worker) unlessPaused(t *table, check func() error) error {
 // agree updates t.agreed from the mapping record, every agreeEvery or while the mapping is not agreed. If an instance has asked for
 // another mapping, it answers by clearing Asked. It saves the read if another worker has just made one. A stale result does no harm,
 // because each batch reads the record again under its locks.
-func (w *worker) agree(ctx context.Context, t *table) error {
+func (t *table) agree(ctx context.Context) error {
 	if at := t.adopted.agreedAt.Load(); at != nil && at.After(t.checkedAt) {
 		t.agreed, t.checkedAt = true, *at
 	}
 	if !t.isAgreementDue() {
 		return nil
 	}
-	_, _, err := w.defendMapping(ctx, t)
+	_, _, err := t.defendMapping(ctx)
 	return unlessChanged(err)
 }
 
@@ -154,9 +163,9 @@ func (a *agreement) isAgreementDue() bool { return !a.agreed || time.Since(a.che
 // defendMapping reads the mapping record of a table. If that has this worker's mapping, it clears Asked, which shows other instances that the
 // mapping is still in use. If there is no record and hasOriginalMapping holds, it writes the first one. In all other cases
 // it sets differs: the worker may not publish the table until the record is replaced.
-func (w *worker) defendMapping(ctx context.Context, t *table) (r mappingRecord, differs bool, err error) {
+func (t *table) defendMapping(ctx context.Context) (r mappingRecord, differs bool, err error) {
 	t.checkedAt = time.Now()
-	r, err = w.getMapping(ctx, t)
+	r, err = t.getMapping(ctx)
 	switch {
 	case err != nil:
 		return r, false, err
@@ -164,20 +173,20 @@ func (w *worker) defendMapping(ctx context.Context, t *table) (r mappingRecord, 
 		t.adopted.agreedAt.Store(new(t.checkedAt))
 		return r, false, nil
 	case t.agreed, r.Revision == 0 && t.hasOriginalMapping():
-		return r, false, w.putMapping(ctx, t, &mappingRecord{Mapping: t.mapping, Mark: r.Mark, Version: r.Version})
+		return r, false, t.putMapping(ctx, &mappingRecord{Mapping: t.mapping, Mark: r.Mark, Version: r.Version})
 	}
 	return r, true, nil
 }
 
 // negotiate does what agree does. If the recorded mapping is another one, it also asks for a change, or makes it (see mappingRecord).
 // The instance reports that it waits, but stays ready. Otherwise a rolling restart would never stop the instances with the old mapping.
-func (c *chores) negotiate(ctx context.Context, t *table) error {
+func (t *table) negotiate(ctx context.Context, replace replaceFunc) error {
 	if !t.isAgreementDue() {
 		return nil
 	}
-	r, differs, err := c.defendMapping(ctx, t)
+	r, differs, err := t.defendMapping(ctx)
 	if differs {
-		err = c.askForMapping(ctx, t, r)
+		err = t.askForMapping(ctx, r, replace)
 	}
 	if unlessChanged(err) != nil {
 		return err
@@ -189,28 +198,31 @@ func (c *chores) negotiate(ctx context.Context, t *table) error {
 	} else if r.Mapping != "" {
 		why = "this instance does not publish " + t.Table.Name + " until those with a different mapping have stopped"
 	}
-	c.res.Health.Degrade(health.ProblemMapping+" of "+t.Table.Name, why)
+	t.res.Health.Degrade(health.ProblemMapping+" of "+t.Table.Name, why)
 	return nil
 }
+
+// replaceFunc is chores.replaceMapping.
+type replaceFunc func(ctx context.Context, t *table, over kvrecord.Version) error
 
 // askForMapping takes the next step towards replacing another mapping by this instance's. r is the table's mapping record. The first
 // step sets Asked. If no instance clears that in time, or if r has no mapping, it replaces the mapping. If an instance does clear it,
 // it logs that once, and asks again.
-func (c *chores) askForMapping(ctx context.Context, t *table, r mappingRecord) (err error) {
+func (t *table) askForMapping(ctx context.Context, r mappingRecord, replace replaceFunc) (err error) {
 	othersHaveAnswered := t.asked != 0 && t.asked != r.Revision && r.Mapping != ""
 	if othersHaveAnswered && !t.refused {
 		t.refused = true
-		c.res.Log.Error("outbox not polled: another instance polls it with a different mapping", "table", t.Table.Name, "theirs", r.Mapping, "ours", t.mapping,
+		t.res.Log.Error("outbox not polled: another instance polls it with a different mapping", "table", t.Table.Name, "theirs", r.Mapping, "ours", t.mapping,
 			"hint", "stop the other instances, or give this one their configuration")
 	}
 
 	switch {
-	case r.Mapping == "", t.isUnanswered(r.Revision, answerWithin+2*c.res.Config.Poll.MaxDelay):
-		err = c.replaceMapping(ctx, t, r.Version)
+	case r.Mapping == "", t.isUnanswered(r.Revision, answerWithin+2*t.res.Config.Poll.MaxDelay):
+		err = replace(ctx, t, r.Version)
 	case r.Revision != t.asked:
 		if !r.Asked {
 			r.Asked = true
-			err = c.putMapping(ctx, t, &r)
+			err = t.putMapping(ctx, &r)
 		}
 		t.asked, t.askedAt = r.Revision, time.Now()
 	}

@@ -12,9 +12,9 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-func (s *stepped) recordedMapping(p *chores) mappingRecord {
+func (s *stepped) recordedMapping(p *lead) mappingRecord {
 	s.Helper()
-	r, version, err := p.mappingKey(p.tables[0]).Read(s.Context(), s.conn)
+	r, version, err := p.tables[0].mappingKey().Read(s.Context(), s.conn)
 	s.must(err)
 	r.Version = version
 	return r
@@ -30,7 +30,7 @@ func TestAMappingIsReplacedOnlyIfNoInstanceAnswersInTime(t *testing.T) {
 		if hasWaited == 0 {
 			wanted.askedAt = time.Now().Add(time.Hour) // however slow this test is
 		}
-		s.must(asker.checkMapping(t.Context(), wanted, asker.idsOnce(t.Context())))
+		s.must(asker.chores.checkMapping(t.Context(), wanted, asker.chores.idsOnce(t.Context())))
 		return s.recordedMapping(running)
 	}
 
@@ -46,7 +46,7 @@ func TestAMappingIsReplacedOnlyIfNoInstanceAnswersInTime(t *testing.T) {
 		t.Fatal("a second instance that asks rewrites the record, which the first one takes for an answer")
 	}
 
-	asker.recordMark(t.Context(), wanted, polled.SeenMark{HadDone: true})
+	wanted.recordMark(t.Context(), polled.SeenMark{HadDone: true})
 	if got := s.recordedMapping(running); got.Mark != first.Mark {
 		t.Fatalf("an instance that may not publish has recorded the mark %+v", got.Mark)
 	}
@@ -54,7 +54,7 @@ func TestAMappingIsReplacedOnlyIfNoInstanceAnswersInTime(t *testing.T) {
 	s.insert("a", 1)
 	inUse.checkedAt = time.Time{}
 	s.batch(running, 10)
-	s.must(running.agree(t.Context(), inUse))
+	s.must(inUse.agree(t.Context()))
 	if s.recordedMapping(running).Asked {
 		t.Fatal("an instance that is busy with batches does not answer")
 	}
@@ -62,7 +62,7 @@ func TestAMappingIsReplacedOnlyIfNoInstanceAnswersInTime(t *testing.T) {
 		t.Fatal("the mapping is replaced despite an answer")
 	}
 
-	if err := running.putMapping(t.Context(), inUse, &first); !errors.Is(err, publish.ErrChanged) || unlessChanged(err) != nil || !inUse.agreed {
+	if err := inUse.putMapping(t.Context(), &first); !errors.Is(err, publish.ErrChanged) || unlessChanged(err) != nil || !inUse.agreed {
 		t.Fatalf("a write that comes too late ends with %v; the instance may publish: %t", err, inUse.agreed)
 	}
 
@@ -74,16 +74,16 @@ func TestAMappingIsReplacedOnlyIfNoInstanceAnswersInTime(t *testing.T) {
 	s.wantStored(map[string][]int{"a": {1}})
 
 	// A damaged record pauses the outbox, and does not end the session.
-	_, err := s.conn.Put(t.Context(), asker.mappingKey(wanted).Key, []byte("damaged"), s.recordedMapping(asker).Revision)
+	_, err := s.conn.Put(t.Context(), wanted.mappingKey().Key, []byte("damaged"), s.recordedMapping(asker).Revision)
 	s.must(err)
 	wanted.checkedAt = time.Time{}
 	noIDs := func() (ids records.IDs, err error) { return ids, errors.New("the ids are read") }
-	damage := asker.checkMapping(t.Context(), wanted, noIDs)
+	damage := asker.chores.checkMapping(t.Context(), wanted, noIDs)
 	if !kvrecord.StopsOneOutbox(damage) {
 		t.Fatalf("the check of a damaged record ends with %v", damage)
 	}
 	s.must(asker.contain(t.Context(), wanted, damage))
-	s.must(asker.checkMapping(t.Context(), wanted, noIDs))
+	s.must(asker.chores.checkMapping(t.Context(), wanted, noIDs))
 	if !wanted.paused {
 		t.Error("the outbox is not paused")
 	}

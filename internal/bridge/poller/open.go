@@ -78,15 +78,15 @@ func (s survey) checkIDs(ctx context.Context, r *instance.Resources, sql *pgx.Co
 // With strict, it returns an error instead if an outbox is missing, cannot be polled, or lacks a grant. A locked outbox is set back in
 // either case.
 func (c *chores) openTables(ctx context.Context, s survey, strict bool) error {
-	if err := c.res.Source.ReadTimeZone(ctx, c.sql); err != nil {
+	if err := c.res.Source.ReadTimeZone(ctx, c.db.Conn); err != nil {
 		return err
 	}
-	if err := c.setPolling(ctx, !s.neverPolled); err != nil {
+	if err := c.db.setPolling(ctx, !s.neverPolled); err != nil {
 		return err
 	}
 
 	for _, t := range c.tables {
-		if err := c.showPresence(ctx); err != nil {
+		if err := c.presence.show(ctx, c.res, c.db.Conn); err != nil {
 			return err
 		}
 		_, err := polled.TableOf(s.described, t.Outbox)
@@ -97,10 +97,10 @@ func (c *chores) openTables(ctx context.Context, s survey, strict bool) error {
 			continue
 		}
 
-		o, err := c.examine(ctx, t, s)
+		o, err := t.examine(ctx, s)
 		switch {
 		case err == nil:
-			c.admit(t, o)
+			t.admit(o, c.records)
 			c.setbacks.end(t.Table.Name)
 		case !pgsession.IsLockTimeout(err) && strict:
 			return err
@@ -119,7 +119,7 @@ func (c *chores) reopen(ctx context.Context, tables []*table) (reopened []*table
 	if len(tables) == 0 {
 		return nil, nil
 	}
-	s, err := readSurvey(ctx, c.sql, outboxesOf(tables))
+	s, err := readSurvey(ctx, c.db.Conn, outboxesOf(tables))
 	if err != nil {
 		return nil, err
 	}
@@ -128,7 +128,7 @@ func (c *chores) reopen(ctx context.Context, tables []*table) (reopened []*table
 	passing := func(tables []*table, step func(*table) error) (passed []*table) {
 		for _, t := range tables {
 			if err == nil {
-				err = c.showPresence(ctx)
+				err = c.presence.show(ctx, c.res, c.db.Conn)
 			}
 			if err != nil {
 				return nil
@@ -145,15 +145,15 @@ func (c *chores) reopen(ctx context.Context, tables []*table) (reopened []*table
 	// 1. Examine each table, and take its locks once. A table that is still locked is left out here, because the later steps have no short
 	// lock_timeout, and would wait for it.
 	openings := map[*table]*opening{}
-	err = c.setPolling(ctx, true)
+	err = c.db.setPolling(ctx, true)
 	tables = passing(tables, func(t *table) (err error) {
-		if openings[t], err = c.examine(ctx, t, s); err != nil {
+		if openings[t], err = t.examine(ctx, s); err != nil {
 			return err
 		}
-		if _, _, err := openings[t].Described.TakeLocks(ctx, c.sql, "", outboxsql.ClaimNone); pgsession.IsLockTimeout(err) || c.sql.IsClosed() {
+		if _, _, err := openings[t].Described.TakeLocks(ctx, c.db.Conn, "", outboxsql.ClaimNone); pgsession.IsLockTimeout(err) || c.db.IsClosed() {
 			return err
 		}
-		return c.rollback(ctx) // any refusal other than a lock is left to the first batch, which explains it
+		return c.db.rollback(ctx) // any refusal other than a lock is left to the first batch, which explains it
 	})
 	if err != nil || len(tables) == 0 {
 		return nil, err
@@ -161,17 +161,17 @@ func (c *chores) reopen(ctx context.Context, tables []*table) (reopened []*table
 
 	// 2. Check that their rows keep their message ids. One check covers all tables. Only if it fails is each table checked alone, to find
 	// the one to set back.
-	if err := c.setPolling(ctx, false); err != nil {
+	if err := c.db.setPolling(ctx, false); err != nil {
 		return nil, err
 	}
-	if failure := s.checkIDs(ctx, c.res, c.sql, outboxesOf(tables)); failure != nil {
-		tables = passing(tables, func(t *table) error { return s.checkIDs(ctx, c.res, c.sql, []*source.Outbox{t.Outbox}) })
+	if failure := s.checkIDs(ctx, c.res, c.db.Conn, outboxesOf(tables)); failure != nil {
+		tables = passing(tables, func(t *table) error { return s.checkIDs(ctx, c.res, c.db.Conn, []*source.Outbox{t.Outbox}) })
 	}
 
 	// 3. Record the takeovers before the first batch. Afterwards, this source's marks could not be told from another relay's.
 	tables = passing(tables, func(t *table) error { return recordTakeover(ctx, c.res, t.Outbox, nil) })
 	for _, t := range tables {
-		c.admit(t, openings[t])
+		t.admit(openings[t], c.records)
 	}
 	return tables, err
 }
@@ -190,19 +190,19 @@ func (c *chores) containUnopened(ctx context.Context, t *table, err error) error
 	isRefused := errorpolicy.IsDrift(err) || isWrongSetUp
 	wasDropped := errors.Is(err, pgx.ErrNoRows) // the table was dropped since the survey
 	if isRefused || wasDropped || errorpolicy.IsSchema(err) {
-		return c.stop(t, err, false)
+		return c.worker.stop(t, err, false)
 	}
-	return c.contain(ctx, t, err)
+	return c.worker.contain(ctx, t, err)
 }
 
 // examine checks that an outbox can be polled, and chooses its statements. It returns an *exitcode.Error if it cannot.
-func (c *chores) examine(ctx context.Context, t *table, s survey) (*opening, error) {
+func (t *table) examine(ctx context.Context, s survey) (*opening, error) {
 	layout := s.layouts[t.Table.Name]
-	opened, mild, err := polled.Open(ctx, c.sql, s.described, t.Outbox)
-	if errorpolicy.IsCoded(err) && c.replacesRecordedMark(ctx, t.Outbox, layout.Mark) {
+	opened, mild, err := polled.Open(ctx, t.db.Conn, s.described, t.Outbox)
+	if errorpolicy.IsCoded(err) && t.replacesRecordedMark(ctx, layout.Mark) {
 		// A migration has replaced the column of the mark, and the role lacks the grant on the new one. Open the table without that check.
 		// lockTable then reports the missing grant, and stops only this outbox.
-		opened, mild, err = polled.OpenReadOnly(ctx, c.sql, s.described, t.Outbox)
+		opened, mild, err = polled.OpenReadOnly(ctx, t.db.Conn, s.described, t.Outbox)
 	}
 	if err != nil {
 		return nil, err
@@ -212,26 +212,21 @@ func (c *chores) examine(ctx context.Context, t *table, s survey) (*opening, err
 
 // admit hands an outbox that has passed all checks to the workers. It warns if polling will be slow, or the order inexact. It also pins the
 // columns that the outbox uses, so that later sessions use the same ones.
-func (c *chores) admit(t *table, o *opening) {
+func (t *table) admit(o *opening, known *batchRecords) {
 	for _, problem := range o.mild {
-		c.res.Log.Warn("outbox polling is slow", "table", t.Table.Name, "reason", problem.Seen, "hint", sqlcaution.Append(problem.Hint()))
+		t.res.Log.Warn("outbox polling is slow", "table", t.Table.Name, "reason", problem.Seen, "hint", sqlcaution.Append(problem.Hint()))
 	}
 	o.Described.Binding.Pin()
-	c.res.Source.LogUnnamed(t.Outbox, o.Described.Binding)
-	c.logDoubt(o.Described)
+	t.res.Source.LogUnnamed(t.Outbox, o.Described.Binding)
+	// A poller has no other source of order than the columns. So if several rows may have the same time, any event may be affected.
+	order, _ := o.Described.Order() // no error, because examine refuses a table without an order
+	if doubt := order.Doubt(); doubt != "" {
+		t.res.Log.Warn("events may be published out of order", "table", o.Described.Name, "reason", doubt, "hint", "tidegate doctor prints the change that makes the order exact")
+	}
 
 	t.clash.Store(nil) // if the clash is still there, the next batch finds it again
-	c.showClash(t, "")
+	t.showClash("")
 	t.floor.reset()
 	t.opened.Store(o)
-	c.adopt(t)
-}
-
-// logDoubt warns if the table's columns cannot give the exact order of its rows, as when several rows may have the same time. A poller has
-// no other source of order, so any event may be affected.
-func (c *chores) logDoubt(t *outboxsql.Table) {
-	order, _ := t.Order() // no error, because examine refuses a table without an order
-	if doubt := order.Doubt(); doubt != "" {
-		c.res.Log.Warn("events may be published out of order", "table", t.Name, "reason", doubt, "hint", "tidegate doctor prints the change that makes the order exact")
-	}
+	t.adopt(known)
 }

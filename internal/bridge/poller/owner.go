@@ -13,7 +13,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
-	"github.com/tidegate-cdc/tidegate/internal/retry"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/owner"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -72,7 +71,8 @@ func isRival(me *owner.Poller, peer *owner.Peer) bool {
 	return !sameSource && !givesWay
 }
 
-// presence lets a session answer starting instances that ask who polls its tables: see CheckNoOtherSource. The workers take turns at that.
+// presence lets a session answer starting instances that ask who polls its tables: see CheckNoOtherSource. The workers take turns at that,
+// and share it with the stand-in. It is safe for concurrent use.
 type presence struct {
 	// me identifies this source to starting instances that ask who polls their tables. Its token is empty until the first start of the
 	// source has stored one in NATS.
@@ -92,6 +92,12 @@ func newPresence(me *owner.Poller) *presence {
 	p.listenAt.Store(time.Now().Add(listenEvery).UnixNano())
 	return p
 }
+
+// identify sets how this source names itself to starting instances.
+func (p *presence) identify(me *owner.Poller) { p.me.Store(me) }
+
+// hasToken reports whether a start of this source has stored its token in NATS.
+func (p *presence) hasToken() bool { return p.me.Load().Token != "" }
 
 // isSibling reports whether the peer with this token and source name is another instance of this source.
 func (p *presence) isSibling(token, name string, now time.Time) bool {
@@ -130,54 +136,45 @@ func (p *presence) answer(ctx context.Context, r *instance.Resources, sql *pgx.C
 	return here, err
 }
 
-// showPresence answers starting instances that ask who polls these tables, if listenEvery has passed since any worker last did. Call
+// show answers starting instances that ask who polls these tables, if listenEvery has passed since any worker last did. Call
 // it often, as between two outboxes.
-func (w *worker) showPresence(ctx context.Context) error {
-	if !w.presence.takeTurn(0) {
+func (p *presence) show(ctx context.Context, r *instance.Resources, sql *pgx.Conn) error {
+	if !p.takeTurn(0) {
 		return nil
 	}
-	return w.listen(ctx)
+	return p.listen(ctx, r, sql)
 }
 
 // listen answers starting instances that ask who polls these tables. If it is due, it also renews the record that says which
 // PostgreSQL server owns the source: see renewClaim.
-func (w *worker) listen(ctx context.Context) error {
-	here, err := w.presence.answer(ctx, w.res, w.sql)
-	if err != nil || !w.presence.claimed.Load() || !w.res.Guard.Due(listenEvery) {
+func (p *presence) listen(ctx context.Context, r *instance.Resources, sql *pgx.Conn) error {
+	here, err := p.answer(ctx, r, sql)
+	if err != nil || !p.claimed.Load() || !r.Guard.Due(listenEvery) {
 		return err
 	}
-	return w.renewClaim(ctx, &here)
+	return renewClaim(ctx, r, &here)
 }
 
-// rest makes the first worker sleep between two passes. It wakes up to call showPresence whenever that is due, so that a starting
-// instance still gets its answer. It returns early only with an error.
-func (c *chores) rest(ctx context.Context, lasts time.Duration) error {
-	end := time.Now().Add(lasts)
-	for {
-		pause := min(listenEvery, c.presence.untilListening())
-		if max(pause, 0) >= time.Until(end) {
-			break
-		}
-		if err := retry.Sleep(ctx, pause); err != nil {
-			return err
-		}
-		if err := c.showPresence(ctx); err != nil {
-			return err
-		}
+// claim records in NATS that the PostgreSQL server of sql owns the source. From then on, listen renews that record.
+func (p *presence) claim(ctx context.Context, r *instance.Resources, sql *pgx.Conn) error {
+	here, err := r.Source.ReadServer(ctx, sql)
+	if err != nil {
+		return err
 	}
-	return retry.Sleep(ctx, time.Until(end))
+	p.claimed.Store(true)
+	return renewClaim(ctx, r, &here)
 }
 
 // renewClaim renews the record in NATS that says which PostgreSQL server owns the source. It returns an error if another server has taken
-// the source over. A write that merely fails is only logged. here identifies this worker's server. It must have been read just now,
+// the source over. A write that merely fails is only logged. here identifies the caller's server. It must have been read just now,
 // because a pooler may have moved the connection to another one.
-func (w *worker) renewClaim(ctx context.Context, here *owner.Server) error {
-	owns, err := w.res.Guard.Renew(ctx, w.res.Conn, here)
+func renewClaim(ctx context.Context, r *instance.Resources, here *owner.Server) error {
+	owns, err := r.Guard.Renew(ctx, r.Conn, here)
 	if !owns {
 		return errorpolicy.ErrConcurrentStart // the next start finds out whether the other server keeps the source
 	}
-	if err != nil && ctx.Err() == nil && !w.res.ReportDamage(err) { // a full bucket does not stop publishing, and a batch reports other faults
-		w.res.Log.Debug("cannot renew the claim to the source", "error", err)
+	if err != nil && ctx.Err() == nil && !r.ReportDamage(err) { // a full bucket does not stop publishing, and a batch reports other faults
+		r.Log.Debug("cannot renew the claim to the source", "error", err)
 	}
 	return nil
 }

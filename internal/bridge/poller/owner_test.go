@@ -54,12 +54,12 @@ func TestAPollerStopsIfAnotherServerHasClaimedItsSource(t *testing.T) {
 	t.Parallel()
 	s := newStepped(t)
 	p := s.open(bySequence)
-	here, err := p.res.Source.ReadServer(t.Context(), p.sql)
+	here, err := p.res.Source.ReadServer(t.Context(), p.db.Conn)
 	s.must(err)
 	_, err = p.res.Source.NewGuard().Renew(t.Context(), s.conn, &owner.Server{Started: time.Unix(1, 0)})
 	s.must(err)
 
-	if err := p.renewClaim(t.Context(), &here); !errors.Is(err, errorpolicy.ErrConcurrentStart) {
+	if err := renewClaim(t.Context(), p.res, &here); !errors.Is(err, errorpolicy.ErrConcurrentStart) {
 		t.Errorf("got %v", err)
 	}
 }

@@ -36,7 +36,7 @@ const (
 // readPaged passes the first due rows of a paged table to take, until that returns false. It reports whether there may be more. It passes at most
 // t.limit rows, and updates t.skippedPages. It may pass none and still report more: a skipped page has changed, or all rows that it has read were
 // blocked.
-func (w *worker) readPaged(ctx context.Context, t *table, blocked blockedRows, take func(*row) bool) (more bool, err error) {
+func (t *table) readPaged(ctx context.Context, blocked blockedRows, take func(*row) bool) (more bool, err error) {
 	pages := &t.skippedPages
 	for aggregate := range pages.aggregates {
 		if _, still := blocked.from[aggregate]; !still {
@@ -58,11 +58,11 @@ func (w *worker) readPaged(ctx context.Context, t *table, blocked blockedRows, t
 		began     = time.Now()
 	)
 	query, args := t.readStatement(everyPartition(), blocked, limit)
-	err = w.query(ctx, t, outboxsql.SkipPages(query, known, pageRows), args, func(r *row) bool {
+	err = t.query(ctx, outboxsql.SkipPages(query, known, pageRows), args, func(r *row) bool {
 		lastRank = r.rank
 		switch {
 		case unchanged < known: // for a known page, PostgreSQL returns only one row, with the checksum
-			defer w.res.Pool.Put(r.Row)
+			defer t.res.Pool.Put(r.Row)
 			if r.sum != pages.sums[unchanged] {
 				return false
 			}
@@ -70,7 +70,7 @@ func (w *worker) readPaged(ctx context.Context, t *table, blocked blockedRows, t
 			sum = r.sum
 			began = time.Now()
 		case blocked.has(r):
-			defer w.res.Pool.Put(r.Row)
+			defer t.res.Pool.Put(r.Row)
 			pages.aggregates[r.aggregate] = true
 			skipped++
 			sum += r.version

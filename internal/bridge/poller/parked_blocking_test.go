@@ -39,14 +39,14 @@ func TestARetryEndsThePauseAtMaxParkedRows(t *testing.T) {
 		w, _ := batchOf()
 		w.res.Config.Park.MaxRows = 1
 		w.parked.rows = map[string]*parking.Row{"a": {State: parking.Parked}, "b": {State: second}}
-		if got := w.waitsForParking(); got != pauses {
+		if got := w.parked.pausesBatches(); got != pauses {
 			t.Errorf("with a second row that is %s, publishing pauses: %t", second, got)
 		}
 	}
 }
 
 // withParkedRows returns a poller that has parked the rows 1 to n. Each has an aggregate of its own, which is named after it.
-func withParkedRows(t *testing.T, mapping string, n int) (*stepped, *chores) {
+func withParkedRows(t *testing.T, mapping string, n int) (*stepped, *lead) {
 	t.Helper()
 	s := newStepped(t)
 	for i := range n {
@@ -63,9 +63,9 @@ func withParkedRows(t *testing.T, mapping string, n int) (*stepped, *chores) {
 }
 
 // entryWithID returns what a poller knows of a parked row, after it has read the bucket. It is nil if the row has no entry.
-func (s *stepped) entryWithID(c *chores, id string) *parking.Row {
+func (s *stepped) entryWithID(c *lead, id string) *parking.Row {
 	s.Helper()
-	_, err := c.readParked(s.Context())
+	_, err := c.parked.refresh(s.Context())
 	s.must(err)
 	for _, entry := range c.parked.rows {
 		if entry.ID == id {
@@ -76,9 +76,9 @@ func (s *stepped) entryWithID(c *chores, id string) *parking.Row {
 }
 
 // changeEntry changes the entry of a parked row in the bucket, and returns the new one.
-func (s *stepped) changeEntry(c *chores, id string, change func(*parking.Row)) *parking.Row {
+func (s *stepped) changeEntry(c *lead, id string, change func(*parking.Row)) *parking.Row {
 	s.Helper()
-	s.must(c.amend(s.Context(), s.entryWithID(c, id), change))
+	s.must(c.parked.amend(s.Context(), s.entryWithID(c, id), change))
 	return s.entryWithID(c, id)
 }
 
@@ -96,14 +96,14 @@ func TestOnlyTheEntriesOfUnfinishedRowsBlock(t *testing.T) {
 	}
 
 	s.must(new(parking.Settled).Advance(ctx, s.conn, "app", last, []uint64{open.Revision}))
-	s.must(c.loadParked(ctx))
+	s.must(c.parked.load(ctx))
 	if len(c.parked.rows) != 1 || c.parked.rows[open.Name] == nil {
 		t.Errorf("after row 1 was settled, a new session has %v", c.parked.rows)
 	}
 
 	// A batch that could not store the row must not release it.
 	waiting := s.changeEntry(c, "2", func(r *parking.Row) { r.State = parking.Waiting })
-	s.must(c.recordReleased(ctx, &batch{rows: []*row{{parked: waiting}}}))
+	s.must(c.sender.recordReleased(ctx, &batch{rows: []*row{{parked: waiting}}}))
 	if s.entryWithID(c, "2") == nil {
 		t.Error("a row that is not stored was released")
 	}
@@ -121,31 +121,31 @@ func TestAFullBucketKeepsNoFirstRowFromBeingParked(t *testing.T) {
 	settings.MaxBytes, settings.Discard = 1<<20, jetstream.DiscardNew
 	_, err = s.conn.JetStream().UpdateStream(ctx, settings)
 	s.must(err)
-	c.room.Refresh(ctx, c.res, nil)
-	c.room.Add(settings.MaxBytes)
+	c.parked.room.Refresh(ctx, c.res, nil)
+	c.parked.room.Add(settings.MaxBytes)
 
 	// The row is itself a repair, so its retry must be marked as one too.
 	r := s.dueRows(c)[0]
 	r.Event.Late, r.Unpublishable = event.LateRepair, errors.New("too large")
-	c.batch = &batch{table: c.tables[0]}
-	c.park(r, time.Now())
-	s.must(c.send(ctx))
+	c.sender.batch = &batch{table: c.tables[0]}
+	c.sender.park(r, time.Now())
+	s.must(c.sender.send(ctx))
 	if entry := s.entryWithID(c, "1"); entry == nil || entry.Late != event.LateRepair {
 		t.Errorf("the entry is %+v", entry)
 	}
 }
 
 // dueRows returns the unpublished rows, with their messages.
-func (s *stepped) dueRows(c *chores) []*row {
+func (s *stepped) dueRows(c *lead) []*row {
 	s.Helper()
 	t := c.tables[0]
 	t.limit = 10 * partitions
 	b := &batch{table: t, read: map[int32]*unpublished{}}
-	s.must(c.begin(s.Context()))
-	s.must(c.fill(s.Context(), b, everyPartition(), new(parkedRows).blocked(t)))
-	s.must(c.rollback(s.Context()))
+	s.must(c.db.begin(s.Context()))
+	s.must(b.fill(s.Context(), everyPartition(), new(parkedRows), c.budget))
+	s.must(c.db.rollback(s.Context()))
 	n, _ := instance.ChunkSize(b.items)
-	_, err := c.preparer.Prepare(s.Context(), b.items[:n])
+	_, err := c.sender.preparer.Prepare(s.Context(), b.items[:n])
 	s.must(err)
 	return b.rows
 }

@@ -5,9 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/nats-io/nats.go"
-
-	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/retry"
 )
 
@@ -20,8 +18,8 @@ func (w *worker) loop(ctx context.Context) error {
 		return ctx.Err()
 	}
 
-	for pace := w.newPace(); ; {
-		if err := w.beginPass(ctx, w.followMapping); err != nil {
+	for pace := newPace(w.res.Config.Poll); ; {
+		if err := w.beginPass(ctx, func(t *table) error { return t.followMapping(ctx) }); err != nil {
 			return err
 		}
 		done, err := w.pass(ctx, w.pollInPass)
@@ -59,8 +57,7 @@ type pace struct {
 	delay   time.Duration
 }
 
-func (w *worker) newPace() *pace {
-	poll := w.res.Config.Poll
+func newPace(poll config.Poll) *pace {
 	return &pace{backoff: retry.Backoff{First: poll.MinDelay, Max: poll.MaxDelay}, delay: poll.MinDelay}
 }
 
@@ -77,24 +74,24 @@ func (p *pace) after(done passResult) (delay time.Duration, rests bool) {
 
 // beginPass runs before each pass over the outboxes. It checks the streams for lost messages, and calls checkMapping for each table
 // that can be polled. For a table that is set back, it only defends the agreed mapping against other instances: see followMapping.
-func (w *worker) beginPass(ctx context.Context, checkMapping func(context.Context, *table) error) error {
-	if err := w.checkStreams(ctx); err != nil {
+func (w *worker) beginPass(ctx context.Context, checkMapping func(*table) error) error {
+	if err := w.sender.checkStreams(ctx); err != nil {
 		return err
 	}
 	for _, t := range w.tables {
-		if err := w.showPresence(ctx); err != nil {
+		if err := w.presence.show(ctx, w.res, w.db.Conn); err != nil {
 			return err
 		}
-		w.adopt(t)
+		t.adopt(w.records)
 		check := checkMapping
 		switch isSetBack := w.setbacks.has(t); {
 		case t.described == nil, isSetBack && !t.agreed:
 			continue
 		case isSetBack:
 			// Keep answering instances that ask for another mapping. Otherwise they would take this one for stopped, and replace its mapping.
-			check = w.followMapping
+			check = func(t *table) error { return t.followMapping(ctx) }
 		}
-		if err := w.contain(ctx, t, check(ctx, t)); err != nil {
+		if err := w.contain(ctx, t, check(t)); err != nil {
 			return err
 		}
 	}
@@ -110,8 +107,8 @@ type pollFunc func(context.Context, *table) (n int, again bool, err error)
 //
 // Without that extra time, one busy outbox among 100 idle ones would get only one batch for every 100 empty searches.
 func (w *worker) pass(ctx context.Context, poll pollFunc) (done passResult, err error) {
-	if w.waitsForParking() {
-		if _, err := w.readParked(ctx); err != nil {
+	if w.parked.pausesBatches() {
+		if _, err := w.parked.refresh(ctx); err != nil {
 			return done, fmt.Errorf("read parked rows: %w", err)
 		}
 		w.prove()
@@ -125,7 +122,7 @@ func (w *worker) pass(ctx context.Context, poll pollFunc) (done passResult, err 
 	w.prove()
 
 	end := time.Now().Add(min(others, w.res.Config.Poll.MaxDelay))
-	for err == nil && len(behind) > 0 && time.Now().Before(end) && !w.waitsForParking() {
+	for err == nil && len(behind) > 0 && time.Now().Before(end) && !w.parked.pausesBatches() {
 		behind, _, err = w.visit(ctx, behind, poll, &done)
 	}
 	return done, err
@@ -135,10 +132,10 @@ func (w *worker) pass(ctx context.Context, poll pollFunc) (done passResult, err 
 // again at once. others is the time spent on the remaining ones.
 func (w *worker) visit(ctx context.Context, tables []*table, poll pollFunc, done *passResult) (behind []*table, others time.Duration, err error) {
 	for _, t := range tables {
-		if err := w.showPresence(ctx); err != nil {
+		if err := w.presence.show(ctx, w.res, w.db.Conn); err != nil {
 			return nil, 0, err
 		}
-		w.adopt(t)
+		t.adopt(w.records)
 		if w.setbacks.has(t) {
 			w.full.record(t, 0, false) // lets a report of a full stream expire, since no batch of this outbox runs to end it
 			continue
@@ -158,9 +155,6 @@ func (w *worker) visit(ctx context.Context, tables []*table, poll pollFunc, done
 	}
 	return behind, others, nil
 }
-
-// waitsForParking reports whether no batch may begin, because too many rows are parked and none of them is to be retried.
-func (w *worker) waitsForParking() bool { return w.isFull() && !w.parked.retries() }
 
 // prove records that this worker has completed a pass, unless a stream is full. Once every worker has, it tells Health that the
 // session works, which ends the report of the last session's error.
@@ -194,18 +188,4 @@ func (w *worker) pollInPass(ctx context.Context, t *table) (n int, again bool, e
 //   - The outbox is stopped because of a foreign table: see clash.
 func (w *worker) isPollable(t *table) bool {
 	return t.agreed && t.as.Table != "" && !t.paused && !w.full.waits(t) && t.clash.Load() == nil
-}
-
-// checkStreams checks each stream for lost messages, if its full check is due. It also runs while there is nothing to
-// publish. It returns an error, which ends the session, if the connection to NATS was lost since the worker was opened.
-func (w *worker) checkStreams(ctx context.Context) error {
-	if w.res.Link.State().Drops != w.drops { // NATS may have been restored: the next session begins with a full check
-		return errorpolicy.FromNATS(nats.ErrDisconnected)
-	}
-	for name, stream := range w.allStreams {
-		if err := w.streams.byName[name].check(ctx, stream, true); err != nil {
-			return err
-		}
-	}
-	return nil
 }

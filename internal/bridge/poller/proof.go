@@ -45,7 +45,7 @@ func (c claims) of(t *table, r *row) []*publish.Message {
 
 // matchMessages finds out which rows are already stored. For each row that is still to be sent and has messages in found, it
 // builds what the row would publish, and compares the two. The results are left in the rows: see compare.
-func (w *worker) matchMessages(ctx context.Context, t *table, rows []*row, found claims) error {
+func (s *sender) matchMessages(ctx context.Context, t *table, rows []*row, found claims) error {
 	var items []inflight.Item
 	for _, r := range rows {
 		stillToSend := r.Row != nil && !r.finished && r.Unpublishable == nil
@@ -57,16 +57,16 @@ func (w *worker) matchMessages(ctx context.Context, t *table, rows []*row, found
 	}
 	for len(items) > 0 {
 		n, _ := instance.ChunkSize(items)
-		n, err := w.preparer.Prepare(ctx, items[:n])
+		n, err := s.preparer.Prepare(ctx, items[:n])
 		if err != nil {
 			return err
 		}
 		all, ctx := errgroup.WithContext(ctx)
 		all.SetLimit(comparisons)
 		for _, it := range items[:n] {
-			w.budget.Add(-it.Row.Pub.Size)
+			s.budget.Add(-it.Row.Pub.Size)
 			r := ownerOf(it.Row)
-			all.Go(func() error { return r.compare(ctx, w.res.Conn, &it.Row.Pub.Row, found.of(t, r)) })
+			all.Go(func() error { return r.compare(ctx, s.res.Conn, &it.Row.Pub.Row, found.of(t, r)) })
 		}
 		if err := all.Wait(); err != nil {
 			return errorpolicy.FromNATS(err)
@@ -137,7 +137,7 @@ func isRemapped(ctx context.Context, conn *publish.Conn, own *publish.Row, m *pu
 //
 // For example, an interrupted batch has stored rows 1 to 3 of an aggregate, and the stream has kept only the last message.
 // This batch is smaller, and has only row 1. readLater reads row 3, because the aggregate's newest message has its id.
-func (w *worker) readLater(ctx context.Context, b *batch, most int) (later []*row, err error) {
+func (s *sender) readLater(ctx context.Context, b *batch, most int) (later []*row, err error) {
 	found := claims{}
 	for _, r := range b.rows {
 		if m := b.newest[r.aggregateName()]; m != nil && r.message == nil {
@@ -157,7 +157,7 @@ func (w *worker) readLater(ctx context.Context, b *batch, most int) (later []*ro
 		return nil, nil
 	}
 
-	room := w.res.Config.Publish.MaxInFlightBytes / workers
+	room := s.res.Config.Publish.MaxInFlightBytes / workers
 	keep := func(r *row) bool {
 		if len(found.of(b.table, r)) > 0 {
 			later = append(later, r)
@@ -168,16 +168,16 @@ func (w *worker) readLater(ctx context.Context, b *batch, most int) (later []*ro
 	if parts := slices.Collect(maps.Keys(b.read)); b.sql.ByID {
 		var open []int64
 		for _, part := range parts {
-			open = append(open, unpack(w.batchRecords[w.recordKey(b.table, part)].Open)...)
+			open = append(open, unpack(s.records.last(b.table, part).Open)...)
 		}
-		err = w.readListed(ctx, b.table, parts, open, keep)
+		err = b.readListed(ctx, s.parked, parts, open, keep)
 	} else {
-		err = w.readRows(ctx, b.table, parts, w.parked.blocked(b.table), most*len(parts), keep)
+		err = b.readRows(ctx, parts, s.parked.blocked(b.table), most*len(parts), keep)
 	}
 	if err != nil {
 		return nil, err
 	}
-	return later, w.matchMessages(ctx, b.table, later, found)
+	return later, s.matchMessages(ctx, b.table, later, found)
 }
 
 // classifyOvertaken decides about each row that has no message in the stream, although a later row of its aggregate has one.
@@ -190,19 +190,19 @@ func (w *worker) readLater(ctx context.Context, b *batch, most int) (later []*ro
 //     queues do that, as do streams with a limit for each subject.
 //   - Otherwise row 1 was committed late, or its message was purged. It is published with the header Tidegate-Late. A stream
 //     with a limit for each subject gets it without that header, followed by row 2 again: see skipStored.
-func (w *worker) classifyOvertaken(ctx context.Context, b *batch) error {
+func (s *sender) classifyOvertaken(ctx context.Context, b *batch) error {
 	ranks, most := map[int32]map[uint32]int{}, 0
 	for part, read := range b.read {
-		ranks[part] = ranksOf(w.batchRecords[w.recordKey(b.table, part)].Seen)
+		ranks[part] = ranksOf(s.records.last(b.table, part).Seen)
 		most = max(most, len(ranks[part])+len(read.ids))
 	}
-	later, err := w.readLater(ctx, b, most)
+	later, err := s.readLater(ctx, b, most)
 	if err != nil {
 		return err
 	}
 
 	removes := b.replaces() || b.Stream.Retention != jetstream.LimitsPolicy
-	lost := w.streams.byName[b.StreamName].lostUpTo()
+	lost := s.streams.of(b.StreamName).lostUpTo()
 	reached := map[int64]int{} // by aggregate: the highest rank of a later row that is stored
 	for _, r := range slices.Backward(slices.Concat(b.rows, later)) {
 		rank := ranks[r.part][uint32(r.id)]
@@ -246,14 +246,14 @@ func (b *batch) replaces() bool { return b.Stream.MaxMsgsPerSubject > 0 }
 // There is one exception, for a stream that keeps only the last messages of a subject. For example, row 1 of an aggregate is
 // missing there, and row 2 is stored. Sending only row 1 could replace the message of row 2, and leave the older event as
 // the last one. So after a missing row, the later rows of its aggregate are sent again.
-func (w *worker) skipStored(b *batch, rows []*row) {
+func (s *sender) skipStored(b *batch, rows []*row) {
 	for _, r := range rows {
 		switch {
 		case b.replacing[r.aggregate]:
 			r.departure = nil
 		case r.message != nil || r.removed:
 			r.Pub.Done = true
-			w.res.Metrics.Skipped.Inc()
+			s.res.Metrics.Skipped.Inc()
 		case b.replaces():
 			b.replacing[r.aggregate] = true
 		}

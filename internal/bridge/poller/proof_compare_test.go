@@ -71,7 +71,7 @@ func TestWhichStoredMessageIsARowsOwn(t *testing.T) {
 	// A row that will not be sent is not compared.
 	unpublishable.Unpublishable = errors.New("refused")
 	for name, skipped := range map[string]*row{"finished": {Row: r.Row, finished: true}, "unpublishable": unpublishable, "freed": {}} {
-		s.must(c.matchMessages(ctx, c.tables[0], []*row{skipped}, claims{"1": {stored}}))
+		s.must(c.sender.matchMessages(ctx, c.tables[0], []*row{skipped}, claims{"1": {stored}}))
 		if got := comparisonOf(skipped); got != "ignored" {
 			t.Errorf("for a row that is %s, the message is %s", name, got)
 		}
@@ -97,9 +97,9 @@ func TestALateMessageDoesNotProveEarlierRows(t *testing.T) {
 		w, b := batchOf(&row{id: 1}, &row{id: 2, message: later})
 		var interrupted batchRecord
 		interrupted.cover(0, b.read[0])
-		w.batchRecords = map[string]savedRecord{w.recordKey(b.table, 0): {batchRecord: batchRecord{Seen: interrupted.IDs}}}
-		w.streams = &Streams{byName: map[string]*watchedStream{"S": {}}}
-		if err := w.classifyOvertaken(t.Context(), b); err != nil || b.rows[0].removed != proves {
+		w.records.known = map[string]savedRecord{w.records.key(b.table, 0): {batchRecord: batchRecord{Seen: interrupted.IDs}}}
+		w.sender.streams = &Streams{byName: map[string]*watchedStream{"S": {}}}
+		if err := w.sender.classifyOvertaken(t.Context(), b); err != nil || b.rows[0].removed != proves {
 			t.Errorf("after a message with Late %q, the row counts as stored: %t, %v", late, b.rows[0].removed, err)
 		}
 	}

@@ -17,19 +17,19 @@ import (
 // lockAll tries to lock every partition of a table until the transaction ends, and returns those that it got. It skips
 // partitions that another worker has locked. If partition 0 is one of those, it locks none. A caller that needs all
 // partitions must check the length of the result.
-func (c *chores) lockAll(ctx context.Context, t *table) (parts []int32, err error) {
-	err = c.sql.QueryRow(ctx, "SELECT "+string(outboxsql.ClaimAll(t.Table.Name))).Scan(&parts)
+func (t *table) lockAll(ctx context.Context) (parts []int32, err error) {
+	err = t.db.QueryRow(ctx, "SELECT "+string(outboxsql.ClaimAll(t.Table.Name))).Scan(&parts)
 	return parts, err
 }
 
 // query runs a statement of t.sql, and passes the resulting rows to the function each. Once each returns false, the
-// remaining rows are received and dropped. each may keep its row. It must not use w.sql, which is still busy with the
+// remaining rows are received and dropped. each may keep its row. It must not use t.db, which is still busy with the
 // statement.
-func (w *worker) query(ctx context.Context, t *table, query string, args []any, each func(*row) bool) error {
+func (t *table) query(ctx context.Context, query string, args []any, each func(*row) bool) error {
 	more := true
 	described := *t.described
-	described.Spec = described.Within(w.res.Conn.MaxPayload())
-	return described.Rows(ctx, w.sql, query, args, outboxsql.ColValues, func(all decoder.Tuple, omitted outboxsql.Omitted) error {
+	described.Spec = described.Within(t.res.Conn.MaxPayload())
+	return described.Rows(ctx, t.db.Conn, query, args, outboxsql.ColValues, func(all decoder.Tuple, omitted outboxsql.Omitted) error {
 		if !more {
 			return nil
 		}
@@ -44,7 +44,7 @@ func (w *worker) query(ctx context.Context, t *table, query string, args []any, 
 		end := outboxsql.ColValues + len(t.described.Binding.Columns())
 		values := all[outboxsql.ColValues:end]
 		r := &row{
-			Row:              w.res.Pool.Row(inflight.Record{Outbox: t.Outbox, Binding: t.described.Binding, Values: values, Omitted: omitted}),
+			Row:              t.res.Pool.Row(inflight.Record{Outbox: t.Outbox, Binding: t.described.Binding, Values: values, Omitted: omitted}),
 			relation:         number(outboxsql.ColRelation),
 			ctid:             string(all[outboxsql.ColCtid].Data),
 			xmin:             number(outboxsql.ColXmin),
@@ -80,22 +80,22 @@ func (w *worker) query(ctx context.Context, t *table, query string, args []any, 
 //
 // The partitions must have been locked by an earlier statement. A statement that both locked and read could use a snapshot
 // from before the previous holder's commit. It would then see rows as unpublished that were just marked.
-func (w *worker) readRows(ctx context.Context, t *table, parts []int32, blocked blockedRows, limit int, each func(*row) bool) error {
+func (t *table) readRows(ctx context.Context, parts []int32, blocked blockedRows, limit int, each func(*row) bool) error {
 	query, args := t.readStatement(parts, blocked, limit)
-	return w.query(ctx, t, query, args, each)
+	return t.query(ctx, query, args, each)
 }
 
 // readListed reads the due rows that a batch record lists, and calls each with them in the table's order, until that returns
 // false. It leaves out blocked rows. ids holds hashes of row ids. Only their low four bytes are compared, so an unlisted row
 // may match by chance.
-func (w *worker) readListed(ctx context.Context, t *table, parts []int32, ids []int64, each func(*row) bool) error {
+func (t *table) readListed(ctx context.Context, parked *parkedRows, parts []int32, ids []int64, each func(*row) bool) error {
 	if len(ids) == 0 {
 		return nil
 	}
-	blocked := w.parked.blocked(t)
-	return w.query(ctx, t, t.sql.Listed(false), []any{parts, ids}, func(r *row) bool {
+	blocked := parked.blocked(t)
+	return t.query(ctx, t.sql.Listed(false), []any{parts, ids}, func(r *row) bool {
 		// A row that was parked without an aggregate waits for its retry, even if it has been corrected and has one now.
-		entry := w.parked.find(r)
+		entry := parked.find(r)
 		parkedWithoutAggregate := entry != nil && entry.State == parking.Parked && entry.Aggregate == ""
 		if blocked.has(r) || parkedWithoutAggregate {
 			return true
@@ -107,7 +107,7 @@ func (w *worker) readListed(ctx context.Context, t *table, parts []int32, ids []
 // locate looks up the rows of some parked entries in their table. It returns them by the name of the entry, without their
 // values. An entry whose row was marked or deleted is absent from the result. If several unpublished rows have the same
 // name, it returns the first in the table's order.
-func (c *chores) locate(ctx context.Context, t *table, entries []*parking.Row) (map[string]*row, error) {
+func (t *table) locate(ctx context.Context, entries []*parking.Row) (map[string]*row, error) {
 	found, ids := map[string]*row{}, make([]string, len(entries))
 	if len(entries) == 0 {
 		return found, nil
@@ -115,7 +115,7 @@ func (c *chores) locate(ctx context.Context, t *table, entries []*parking.Row) (
 	for i, entry := range entries {
 		ids[i] = event.KeyID(entry.Key)
 	}
-	return found, c.query(ctx, t, t.sql.Named(), []any{ids}, func(r *row) bool {
+	return found, t.query(ctx, t.sql.Named(), []any{ids}, func(r *row) bool {
 		if name := bucket.NameOf(r.Row); found[name] == nil {
 			found[name] = r
 		}
@@ -126,15 +126,15 @@ func (c *chores) locate(ctx context.Context, t *table, entries []*parking.Row) (
 
 // postponedTo returns the due time of a parked row, if that is in the future, and otherwise "". No batch reads the row before then. So a
 // request to retry it is answered with that time, instead of waiting.
-func (c *chores) postponedTo(ctx context.Context, entry *parking.Row) (string, error) {
-	t := c.tableOf(entry)
+func (q *requests) postponedTo(ctx context.Context, entry *parking.Row) (string, error) {
+	t := q.tableOf(entry)
 	if t == nil || t.described.Due == "" || entry.Key == "" {
 		return "", nil
 	}
-	if err := c.setPolling(ctx, true); err != nil {
+	if err := q.db.setPolling(ctx, true); err != nil {
 		return "", err
 	}
-	row, err := outboxsql.One(ctx, c.sql, t.Spec(), []byte(event.KeyID(entry.Key)), entry.Key)
+	row, err := outboxsql.One(ctx, q.db.Conn, t.Spec(), []byte(event.KeyID(entry.Key)), entry.Key)
 	if outboxsql.NotOfType(err) { // the id's column has another type now, so no row has this id
 		return "", nil
 	}
@@ -143,23 +143,23 @@ func (c *chores) postponedTo(ctx context.Context, entry *parking.Row) (string, e
 
 // hasUnpublished reports whether the row of a parked entry is still in its table and unpublished. A retry discards the entry
 // if it is not. Several rows may have the entry's order value, so the id is compared too. It uses a transaction of its own.
-func (c *chores) hasUnpublished(ctx context.Context, t *table, entry *parking.Row) (found bool, err error) {
-	if err := c.begin(ctx); err != nil {
+func (t *table) hasUnpublished(ctx context.Context, entry *parking.Row) (found bool, err error) {
+	if err := t.db.begin(ctx); err != nil {
 		return false, err
 	}
 	if t.sql.ByID {
 		var rows map[string]*row
-		rows, err = c.locate(ctx, t, []*parking.Row{entry})
+		rows, err = t.locate(ctx, []*parking.Row{entry})
 		found = rows[entry.Name] != nil
 	} else {
-		err = c.query(ctx, t, t.sql.At(), []any{everyPartition(), entry.RowIdentity}, func(r *row) bool {
+		err = t.query(ctx, t.sql.At(), []any{everyPartition(), entry.RowIdentity}, func(r *row) bool {
 			neitherHasID := r.Event.Key == nil && entry.Key == ""
 			found = neitherHasID || bucket.NameOf(r.Row) == entry.Name
 			return !found
 		})
 	}
 	if err == nil {
-		_, err = c.sql.Exec(ctx, "commit")
+		_, err = t.db.Exec(ctx, "commit")
 	}
 	return found, err
 }

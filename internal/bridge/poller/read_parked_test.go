@@ -22,12 +22,12 @@ func TestListedRowsAreNotReadWhileTheyWait(t *testing.T) {
 	s.changeEntry(c, "3", func(r *parking.Row) { r.Aggregate, r.Hash, r.State = "", 1, parking.Waiting })
 
 	var got []string
-	s.must(c.begin(ctx))
-	s.must(c.readListed(ctx, outbox, everyPartition(), ids, func(r *row) bool {
+	s.must(c.db.begin(ctx))
+	s.must(outbox.readListed(ctx, c.parked, everyPartition(), ids, func(r *row) bool {
 		got = append(got, string(r.Event.ID))
 		return true
 	}))
-	s.must(c.rollback(ctx))
+	s.must(c.db.rollback(ctx))
 	if want := []string{"3", "5"}; !slices.Equal(got, want) {
 		t.Errorf("the rows %v are read, want %v", got, want)
 	}
@@ -35,7 +35,7 @@ func TestListedRowsAreNotReadWhileTheyWait(t *testing.T) {
 	// A retry discards an entry whose row is not found. A row without an id is found by its order value alone.
 	s.exec("UPDATE outbox SET id = NULL WHERE id = '1'")
 	for key, want := range map[string]bool{"": true, "1": false} {
-		found, err := c.hasUnpublished(ctx, outbox, &parking.Row{Key: key, Name: "other", RowIdentity: 1})
+		found, err := outbox.hasUnpublished(ctx, &parking.Row{Key: key, Name: "other", RowIdentity: 1})
 		if found != want || err != nil {
 			t.Errorf("the row without an id is that of an entry with the key %q: %t, %v", key, found, err)
 		}

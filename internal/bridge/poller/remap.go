@@ -22,29 +22,29 @@ import (
 // mapping until the last step. So after an interruption no instance publishes, until one has repeated the work with its own
 // mapping.
 func (c *chores) replaceMapping(ctx context.Context, t *table, over kvrecord.Version) (err error) {
-	if err := c.begin(ctx); err != nil {
+	if err := c.db.begin(ctx); err != nil {
 		return err
 	}
-	if locked, err := c.lockTable(ctx, t); !locked {
+	if locked, err := t.lockTable(ctx); !locked {
 		return err
 	}
 	defer func() {
-		if _, failed := c.sql.Exec(ctx, "rollback"); err == nil {
+		if _, failed := c.db.Exec(ctx, "rollback"); err == nil {
 			err = failed
 		}
 	}()
 
-	if parts, err := c.lockAll(ctx, t); err != nil || len(parts) < partitions {
+	if parts, err := t.lockAll(ctx); err != nil || len(parts) < partitions {
 		return err
 	}
 	r := mappingRecord{Mark: t.seenMark, Version: over}
-	if err := c.putMapping(ctx, t, &r); err != nil {
+	if err := t.putMapping(ctx, &r); err != nil {
 		return err
 	}
-	if err := c.remapParked(ctx, t); err != nil {
+	if err := c.parked.remap(ctx, t); err != nil {
 		return fmt.Errorf("adapt parked rows: %w", err)
 	}
-	if err := c.remapRecords(ctx, t); err != nil {
+	if err := c.records.remap(ctx, t); err != nil {
 		return fmt.Errorf("adapt notes: %w", err)
 	}
 
@@ -52,20 +52,20 @@ func (c *chores) replaceMapping(ctx context.Context, t *table, over kvrecord.Ver
 	if over.Revision != 0 {
 		c.res.Log.Info("mapping changed", "table", t.Table.Name, "mapping", t.mapping)
 	}
-	return c.putMapping(ctx, t, &r)
+	return t.putMapping(ctx, &r)
 }
 
-// remapParked updates the entries of a table's parked rows with the aggregate and row identity that the new mapping gives
+// remap updates the entries of a table's parked rows with the aggregate and row identity that the new mapping gives
 // them. An entry with the old aggregate would not block the rows behind it. An entry whose row was marked or deleted stays
 // as it is. The caller holds the locks of all partitions.
-func (c *chores) remapParked(ctx context.Context, t *table) error {
-	if _, err := c.readParked(ctx); err != nil {
+func (p *parkedRows) remap(ctx context.Context, t *table) error {
+	if _, err := p.refresh(ctx); err != nil {
 		return err
 	}
-	entries := slices.DeleteFunc(slices.Collect(maps.Values(c.parked.rows)), func(e *parking.Row) bool {
+	entries := slices.DeleteFunc(slices.Collect(maps.Values(p.rows)), func(e *parking.Row) bool {
 		return e.Table != t.Table.Name || !e.State.Unresolved()
 	})
-	found, err := c.locate(ctx, t, entries)
+	found, err := t.locate(ctx, entries)
 	if err != nil {
 		return err
 	}
@@ -78,29 +78,29 @@ func (c *chores) remapParked(ctx context.Context, t *table) error {
 		if r.aggregate == entry.Hash && r.rowIdentity == entry.RowIdentity {
 			continue
 		}
-		c.res.Health.Beat()
+		p.res.Health.Beat()
 		since := cmp.Or(entry.Remapped, entry.Revision)
 		remap := func(e *parking.Row) {
 			e.Hash = r.aggregate
 			e.RowIdentity = r.rowIdentity
 			e.Remapped = since
 		}
-		if err := c.amend(ctx, entry, remap); err != nil {
+		if err := p.amend(ctx, entry, remap); err != nil {
 			return err
 		}
 	}
-	_, err = c.readParked(ctx)
+	_, err = p.refresh(ctx)
 	return err
 }
 
-// remapRecords moves the rows that batch records list to the records of the partitions that the new mapping gives them. The
+// remap moves the rows that batch records list to the records of the partitions that the new mapping gives them. The
 // caller holds the locks of all partitions.
 //
 // For example, an interrupted batch has stored a row of partition 3, and the new mapping puts that row into partition 8. The
 // next batch of partition 8 reads only its own record. Unless that lists the row, the batch does not search the stream, and
 // stores the row twice.
-func (c *chores) remapRecords(ctx context.Context, t *table) error {
-	records, err := c.readRecords(ctx, t, everyPartition())
+func (br *batchRecords) remap(ctx context.Context, t *table) error {
+	records, err := br.readRecords(ctx, t, everyPartition())
 	if err != nil {
 		return err
 	}
@@ -122,7 +122,7 @@ func (c *chores) remapRecords(ctx context.Context, t *table) error {
 
 	// 2. Find those that are still due, and group them by their new partitions.
 	var due []*row
-	err = c.readListed(ctx, t, everyPartition(), slices.Collect(maps.Keys(sentAfter)), func(r *row) bool {
+	err = t.readListed(ctx, br.parked, everyPartition(), slices.Collect(maps.Keys(sentAfter)), func(r *row) bool {
 		r.Row = nil // Its values are not needed, and may be large.
 		due = append(due, r)
 		return true
@@ -162,7 +162,7 @@ func (c *chores) remapRecords(ctx context.Context, t *table) error {
 			delete(records, part)
 		}
 	}
-	if err := c.putRecords(ctx, t, records); err != nil {
+	if err := br.putRecords(ctx, t, records); err != nil {
 		return err
 	}
 
@@ -175,5 +175,5 @@ func (c *chores) remapRecords(ctx context.Context, t *table) error {
 		m.Recent, m.At = n.Recent, n.At
 		records[part] = savedRecord{batchRecord: m, Version: n.Version}
 	}
-	return c.putRecords(ctx, t, records)
+	return br.putRecords(ctx, t, records)
 }

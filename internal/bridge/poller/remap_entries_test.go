@@ -20,8 +20,8 @@ func TestANewMappingRewritesOnlyTheEntriesThatItOutdates(t *testing.T) {
 	s.changeEntry(c, "1", func(r *parking.Row) { r.RowIdentity = 99 })
 	s.exec("INSERT INTO outbox (id, event_type, key, payload, created_at) SELECT id, 'reused', key, payload, created_at FROM outbox WHERE id = '1'")
 
-	s.must(c.begin(t.Context()))
-	s.must(c.remapParked(t.Context(), c.tables[0]))
+	s.must(c.db.begin(t.Context()))
+	s.must(c.parked.remap(t.Context(), c.tables[0]))
 
 	if got := s.entryWithID(c, "1").RowIdentity; got != right {
 		t.Errorf("the entry blocks from %d, want %d, the first row with its id", got, right)
@@ -41,7 +41,7 @@ func TestARemappedRowIsSearchedFromItsEarliestRecord(t *testing.T) {
 	c, ctx := s.open(bySequence), t.Context()
 	outbox, r := c.tables[0], s.dueRows(c)[0]
 
-	records, err := c.readRecords(ctx, outbox, everyPartition())
+	records, err := c.records.readRecords(ctx, outbox, everyPartition())
 	s.must(err)
 	var listed unpublished
 	listed.add(r)
@@ -51,11 +51,11 @@ func TestARemappedRowIsSearchedFromItsEarliestRecord(t *testing.T) {
 		record.cover(earliest+uint64((part+partitions-r.part-1)%partitions), &listed)
 		records[part] = record
 	}
-	s.must(c.putRecords(ctx, outbox, records))
+	s.must(c.records.putRecords(ctx, outbox, records))
 
-	s.must(c.begin(ctx))
-	s.must(c.remapRecords(ctx, outbox))
-	records, err = c.readRecords(ctx, outbox, []int32{r.part})
+	s.must(c.db.begin(ctx))
+	s.must(c.records.remap(ctx, outbox))
+	records, err = c.records.readRecords(ctx, outbox, []int32{r.part})
 	s.must(err)
 	if got := records[r.part].Interrupted; got == nil || got.After != earliest {
 		t.Errorf("the interruption is %+v, want it after sequence %d", got, earliest)

@@ -43,7 +43,7 @@ func TestAnUncountedBacklogAgesFromTheFirstBatchThatLeftRows(t *testing.T) {
 				<-time.After(time.Minute)
 			}
 
-			if got := (&chores{worker: p}).timeBehind(b.table); got != 120 {
+			if got := b.timeBehind(p.parked); got != 120 {
 				t.Errorf("%s: the backlog is %v s old, want 120", name, got)
 			}
 		})

@@ -9,6 +9,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/bucket"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -20,7 +21,17 @@ import (
 //   - To retry or discard rows, an instance only changes the states of their entries, by compare-and-set. The next batch
 //     that reads those rows does the rest. Once every row has a result, the first instance that notices writes the answer.
 //   - To publish rows, an instance takes an advisory lock, so that only one sends them at a time.
+//
+// It belongs to the chores, and runs in their goroutine. It owns the fields from open on, and borrows the others.
 type requests struct {
+	worker   firstWorker
+	res      *instance.Resources
+	db       *connection
+	tables   []*table
+	parked   *parkedRows
+	sender   *sender
+	setbacks *setbacks
+
 	open []*request
 	// seen is the bucket's revision of the last request that was read. The next read asks for those after it.
 	seen   uint64
@@ -46,71 +57,71 @@ const (
 
 // carryOutRequests reads the new requests of commands, and takes the next step of each open one. It does that once in requestEvery, or
 // at once if the last call has changed anything. It reports whether this call has.
-func (c *chores) carryOutRequests(ctx context.Context) (changed bool, err error) {
-	if time.Since(c.requests.readAt) < requestEvery {
+func (q *requests) carryOutRequests(ctx context.Context) (changed bool, err error) {
+	if time.Since(q.readAt) < requestEvery {
 		return false, nil
 	}
-	c.requests.readAt = time.Now()
-	if err := c.readRequests(ctx); err != nil || len(c.requests.open) == 0 {
+	q.readAt = time.Now()
+	if err := q.readRequests(ctx); err != nil || len(q.open) == 0 {
 		return false, errorpolicy.FromNATS(err)
 	}
-	if _, err := c.readParked(ctx); err != nil {
+	if _, err := q.parked.refresh(ctx); err != nil {
 		return false, err
 	}
 
 	finished := map[*request]bool{}
-	for _, r := range c.requests.open {
+	for _, r := range q.open {
 		var did, done bool
-		did, done, err = c.carryOutRequest(ctx, r)
+		did, done, err = q.carryOutRequest(ctx, r)
 		changed = changed || did
 		if err != nil { // the error ends the session, and the next one reads the open requests again
 			break
 		}
 		finished[r] = done
 	}
-	c.requests.open = slices.DeleteFunc(c.requests.open, func(r *request) bool { return finished[r] })
+	q.open = slices.DeleteFunc(q.open, func(r *request) bool { return finished[r] })
 
 	if changed {
-		c.requests.readAt = time.Time{}
+		q.readAt = time.Time{}
 	}
 	return changed, err
 }
 
-func (c *chores) carryOutRequest(ctx context.Context, r *request) (changed, done bool, err error) {
+func (q *requests) carryOutRequest(ctx context.Context, r *request) (changed, done bool, err error) {
 	switch {
-	case r.Action == parking.Publish && c.awaitsMapping(r.Table):
+	case r.Action == parking.Publish && q.awaitsMapping(r.Table):
 		return false, false, nil // it stays open, for a later call or for another instance
 	case r.Action == parking.Publish:
-		if complete, err := c.findStoredRows(ctx, r); !complete {
+		if complete, err := q.findStoredRows(ctx, r); !complete {
 			return true, false, err
 		}
-		return c.publishRequested(ctx, r)
+		return q.publishRequested(ctx, r)
 	case r.Action == parking.Forget:
-		done, err = c.forget(ctx, r)
+		done, err = q.forget(ctx, r)
 		return false, done, err
 	default:
-		return c.retryOrDiscard(ctx, r)
+		return q.retryOrDiscard(ctx, r)
 	}
 }
 
 // awaitsMapping reports whether a request to publish rows of the named table has to wait. It waits while the instances have
 // not agreed on this worker's mapping, while a record of the table is damaged, and while the table is locked or has failed.
 // It does not wait for a table that is not configured: those rows are refused.
-func (c *chores) awaitsMapping(name string) bool {
-	return slices.ContainsFunc(c.tables, func(t *table) bool { return t.Table.Name == name && (!t.agreed || t.paused || c.setbacks.has(t)) })
+func (q *requests) awaitsMapping(name string) bool {
+	return slices.ContainsFunc(q.tables, func(t *table) bool { return t.Table.Name == name && (!t.agreed || t.paused || q.setbacks.has(t)) })
 }
 
 // readRequests adds the unfinished requests that were written since the last call.
-func (c *chores) readRequests(ctx context.Context) error {
+func (q *requests) readRequests(ctx context.Context) error {
 	for {
-		next, err := parking.NextRequest(ctx, c.res.Conn, c.res.Config.Source.Name, c.requests.seen, c.res.Log)
+		next, err := parking.NextRequest(ctx, q.res.Conn, q.res.Config.Source.Name, q.seen, q.res.Log)
 		if err != nil || next == nil {
 			return err
 		}
-		c.requests.seen = next.Revision
+		q.seen = next.Revision
 		if next.IsOpen() {
-			next.LogReceived(c.res.Log)
-			c.requests.open = append(c.requests.open, &request{next.Request, next.Revision})
+			next.LogReceived(q.res.Log)
+			q.open = append(q.open, &request{next.Request, next.Revision})
 		}
 	}
 }
@@ -122,10 +133,10 @@ func (c *chores) readRequests(ctx context.Context) error {
 // For example, a retry takes at least two calls. The first changes the row from Parked to Waiting. A batch then publishes
 // the row, or parks it again. A later call finds the entry gone or parked again, and answers with success or with the new
 // reason.
-func (c *chores) retryOrDiscard(ctx context.Context, r *request) (changed, done bool, err error) {
+func (q *requests) retryOrDiscard(ctx context.Context, r *request) (changed, done bool, err error) {
 	answer := parking.Answer{Refused: map[int]string{}, Finished: len(r.Rows), Done: true}
 	for i, ref := range r.Rows {
-		entry := c.parked.rows[ref.Name]
+		entry := q.parked.named(ref.Name)
 		switch {
 		case entry == nil:
 			if r.Action == parking.Discard {
@@ -135,27 +146,27 @@ func (c *chores) retryOrDiscard(ctx context.Context, r *request) (changed, done 
 			if r.Action == parking.Retry {
 				answer.Refused[i] = parking.RefusedAlready(parking.Discarded) + ", or was marked or deleted in its table"
 			}
-		case entry.IsAsSeen(ref) && r.Action == parking.Retry && c.tableOf(entry) == nil:
+		case entry.IsAsSeen(ref) && r.Action == parking.Retry && q.tableOf(entry) == nil:
 			answer.Refused[i] = parking.RefusedUnconfigured(entry.Table)
-		case entry.IsAsSeen(ref) && c.tableOf(entry) != nil && !c.tableOf(entry).agreed:
+		case entry.IsAsSeen(ref) && q.tableOf(entry) != nil && !q.tableOf(entry).agreed:
 			// This instance's mapping is not the recorded one, and may not find the row. So the request stays open, for another instance or
 			// a later call.
 			answer.Done = false
-		case c.needsTable(r, entry, ref) && c.setbacks.has(c.tableOf(entry)):
+		case q.needsTable(r, entry, ref) && q.setbacks.has(q.tableOf(entry)):
 			answer.Done = false
 		case entry.IsAsSeen(ref):
 			answer.Done = false
 			// A row whose retry is under way is not discarded, because a batch may be publishing it. The exception is a row of a table that is not
 			// configured, which no batch reads.
-			discard := r.Action == parking.Discard && (entry.State == parking.Parked || c.tableOf(entry) == nil)
-			if err := c.retryOrDiscardRow(ctx, entry, discard); err != nil {
-				return changed, false, c.containFor(ctx, entry, err)
+			discard := r.Action == parking.Discard && (entry.State == parking.Parked || q.tableOf(entry) == nil)
+			if err := q.retryOrDiscardRow(ctx, entry, discard); err != nil {
+				return changed, false, q.containFor(ctx, entry, err)
 			}
 			changed = true
 		case entry.State == parking.Waiting:
-			due, err := c.postponedTo(ctx, entry)
+			due, err := q.postponedTo(ctx, entry)
 			if err != nil {
-				return changed, false, c.containFor(ctx, entry, err)
+				return changed, false, q.containFor(ctx, entry, err)
 			}
 			if due == "" {
 				// The retry was requested, but no batch has tried the row yet. A later call looks again.
@@ -174,28 +185,28 @@ func (c *chores) retryOrDiscard(ctx context.Context, r *request) (changed, done 
 	if !answer.Done {
 		return changed, false, nil
 	}
-	return true, true, c.answer(ctx, r, &answer, 0)
+	return true, true, q.answer(ctx, r, &answer, 0)
 }
 
 // needsTable reports whether the next step of a request for a parked row reads the row's table. If so, that step has to wait while the
 // table is locked or has failed. Discarding a parked row needs only the bucket.
-func (c *chores) needsTable(r *request, entry *parking.Row, ref parking.Ref) bool {
+func (q *requests) needsTable(r *request, entry *parking.Row, ref parking.Ref) bool {
 	retries := r.Action == parking.Retry && entry.IsAsSeen(ref)
-	return c.tableOf(entry) != nil && (retries || entry.State == parking.Waiting)
+	return q.tableOf(entry) != nil && (retries || entry.State == parking.Waiting)
 }
 
 // containFor is contain for an error in handling a parked row: it sets back only the outbox of that row, and returns nil. If that
 // outbox is not configured, or if the error concerns the whole session, it returns the error.
-func (c *chores) containFor(ctx context.Context, entry *parking.Row, err error) error {
-	if t := c.tableOf(entry); t != nil && concernsOneOutbox(err) {
-		return c.contain(ctx, t, err)
+func (q *requests) containFor(ctx context.Context, entry *parking.Row, err error) error {
+	if t := q.tableOf(entry); t != nil && concernsOneOutbox(err) {
+		return q.worker.contain(ctx, t, err)
 	}
 	return err
 }
 
 // tableOf returns the table of a parked row, nil if it is not configured.
-func (c *chores) tableOf(r *parking.Row) *table {
-	for _, t := range c.tables {
+func (q *requests) tableOf(r *parking.Row) *table {
+	for _, t := range q.tables {
 		if t.Table.Name == r.Table {
 			return t
 		}
@@ -215,10 +226,10 @@ func everyPartition() (all []int32) {
 // retryOrDiscardRow sets the state of an entry to Discarded, or to Waiting for a retry. If another instance has changed the
 // entry meanwhile, it does nothing. A retry also ends as Discarded if the row was marked or deleted by hand. No batch would
 // read that row, so the entry would wait for ever.
-func (c *chores) retryOrDiscardRow(ctx context.Context, entry *parking.Row, discard bool) error {
+func (q *requests) retryOrDiscardRow(ctx context.Context, entry *parking.Row, discard bool) error {
 	state := parking.Discarded
 	if !discard {
-		unpublished, err := c.hasUnpublished(ctx, c.tableOf(entry), entry)
+		unpublished, err := q.tableOf(entry).hasUnpublished(ctx, entry)
 		if err != nil {
 			return err
 		}
@@ -226,40 +237,20 @@ func (c *chores) retryOrDiscardRow(ctx context.Context, entry *parking.Row, disc
 			state = parking.Waiting
 		}
 	}
-	err := c.amend(ctx, entry, func(r *parking.Row) { r.State, r.Remapped = state, 0 })
+	err := q.parked.amend(ctx, entry, func(r *parking.Row) { r.State, r.Remapped = state, 0 })
 	if errors.Is(err, publish.ErrChanged) {
 		return nil
 	}
 	return err
 }
 
-// amend changes the entry of a parked row. The error is publish.ErrChanged if another instance has changed it. It writes only to the bucket:
-// entry stays as it is, and c.parked follows with the next readParked. An entry that is gone is no error.
-func (c *chores) amend(ctx context.Context, entry *parking.Row, change func(*parking.Row)) error {
-	row, err := parking.Load(ctx, c.res.Conn, entry.Source, entry.Name)
-	if err != nil || row == nil {
-		return errorpolicy.FromNATS(err)
-	}
-	if row.Revision != entry.Revision {
-		return publish.ErrChanged
-	}
-	change(row)
-	var m event.Message
-	c.fillEntry(row, &m)
-	_, err = c.res.Conn.Put(ctx, parking.BucketKey(row.Source, row.Name), m.Body, row.Revision, m.Headers...)
-	if errors.Is(err, publish.ErrChanged) {
-		return err
-	}
-	return errorpolicy.FromNATS(err)
-}
-
 // findStoredRows searches the stream for requested rows that were stored after the command found them missing. A repair
 // would otherwise store them twice. It searches for at most searchTime, and reports whether the search is complete. The next
 // call continues it.
-func (c *chores) findStoredRows(ctx context.Context, r *request) (complete bool, err error) {
+func (q *requests) findStoredRows(ctx context.Context, r *request) (complete bool, err error) {
 	turn, cancel := context.WithTimeout(ctx, searchTime)
 	defer cancel()
-	err = c.storedRows.Find(turn, c.res, r.Request)
+	err = q.storedRows.Find(turn, q.res, r.Request)
 	if err != nil && turn.Err() != nil {
 		return false, ctx.Err()
 	}
@@ -268,34 +259,34 @@ func (c *chores) findStoredRows(ctx context.Context, r *request) (complete bool,
 
 // publishRequested publishes the next rows of a request, unless another instance is doing that. Rows without a result are sent again by
 // the next call, which recognizes those that are stored. The results are those of publishNext, or both false if another instance has the lock.
-func (c *chores) publishRequested(ctx context.Context, r *request) (changed, done bool, err error) {
-	ctx, limit := newTimeLimit(ctx, c.whyOverdue)
+func (q *requests) publishRequested(ctx context.Context, r *request) (changed, done bool, err error) {
+	ctx, limit := newTimeLimit(ctx, q.sender.whyOverdue)
 	defer func() { err = limit.end(ctx, err) }()
 	// An error must not leave the transaction and its lock open. The rollback fails only if ctx or the connection has ended, and then the
 	// session ends too.
-	defer func() { _ = c.rollback(ctx) }()
-	if err := c.begin(ctx); err != nil {
+	defer func() { _ = q.db.rollback(ctx) }()
+	if err := q.db.begin(ctx); err != nil {
 		return false, false, err
 	}
 
 	var locked bool
 	const lock = "SELECT pg_try_advisory_xact_lock(hashtextextended('tidegate publish ' || $1::text, 0))"
-	if err := c.sql.QueryRow(ctx, lock, c.res.Config.Source.Name).Scan(&locked); err != nil {
+	if err := q.db.QueryRow(ctx, lock, q.res.Config.Source.Name).Scan(&locked); err != nil {
 		return false, false, err
 	}
 	if locked {
-		if changed, done, err = c.publishNext(ctx, r); err != nil {
+		if changed, done, err = q.publishNext(ctx, r); err != nil {
 			return false, false, err
 		}
 	}
-	_, err = c.sql.Exec(ctx, "commit")
+	_, err = q.db.Exec(ctx, "commit")
 	return changed, done, err
 }
 
 // publishNext publishes up to bucket.RequestedRows further rows of a request, and saves their results in its answer. The caller holds
 // the advisory lock. changed reports progress, and done that every row of the request has a result.
-func (c *chores) publishNext(ctx context.Context, r *request) (changed, done bool, err error) {
-	answer, revision, err := parking.ReadAnswer(ctx, c.res.Conn, c.res.Config.Source.Name, r.revision)
+func (q *requests) publishNext(ctx context.Context, r *request) (changed, done bool, err error) {
+	answer, revision, err := parking.ReadAnswer(ctx, q.res.Conn, q.res.Config.Source.Name, r.revision)
 	if err != nil || answer.Done {
 		return false, answer.Done, errorpolicy.FromNATS(err)
 	}
@@ -304,13 +295,13 @@ func (c *chores) publishNext(ctx context.Context, r *request) (changed, done boo
 	keys = keys[:min(len(keys), bucket.RequestedRows)]
 	reading, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
-	reader := bucket.NewReader(c.res)
+	reader := bucket.NewReader(q.res)
 	rows, refused, err := reader.ReadRequested(reading, r.Request, keys)
 	reader.SQL.Close(ctx)
 	if err != nil {
 		return false, false, err
 	}
-	c.storedRows.Skip(rows)
+	q.storedRows.Skip(rows)
 
 	var items []inflight.Item
 	for _, in := range rows {
@@ -328,15 +319,15 @@ func (c *chores) publishNext(ctx context.Context, r *request) (changed, done boo
 		// Save where the messages will begin before any is sent, so that the next attempt can find them after an interruption.
 		if answer.From == 0 || answer.From > state.Last+1 {
 			answer.From = state.Last + 1
-			if revision, err = c.putAnswer(ctx, r, &answer, revision); err != nil {
+			if revision, err = q.putAnswer(ctx, r, &answer, revision); err != nil {
 				if errors.Is(err, publish.ErrChanged) {
 					err = nil
 				}
 				return false, false, errorpolicy.FromNATS(err)
 			}
 		}
-		c.allowAtomic(false)
-		err = c.whileLocked(ctx, stream, ping, func(ctx context.Context) error { return c.publishLate(ctx, items, stream, answer.From) })
+		q.sender.allowAtomic(false)
+		err = q.sender.whileLocked(ctx, stream, ping, func(ctx context.Context) error { return q.sender.publishLate(ctx, items, stream, answer.From) })
 		if err != nil && !errors.Is(err, errStreamFull) {
 			return false, false, err
 		}
@@ -355,75 +346,28 @@ func (c *chores) publishNext(ctx context.Context, r *request) (changed, done boo
 		case in.Unpublishable != nil:
 			answer.Refused[answer.Finished] = in.Unpublishable.Error()
 		case !ownerOf(in).finished:
-			return answer.Finished > before, false, c.answer(ctx, r, &answer, revision)
+			return answer.Finished > before, false, q.answer(ctx, r, &answer, revision)
 		}
 		answer.Finished++
 	}
 
 	answer.From = 0
 	answer.Done = answer.Finished >= len(r.Keys)
-	return true, answer.Done, c.answer(ctx, r, &answer, revision)
-}
-
-// publishLate publishes requested rows, and sets row.finished for each one that is stored. An interrupted attempt may have
-// stored some already, at or after the stream sequence from. These count as stored, and are not sent again.
-//
-// It may stop early, and leave the last rows to the next call. It must be called through whileLocked.
-func (c *chores) publishLate(ctx context.Context, items []inflight.Item, stream *publish.Stream, from uint64) error {
-	tail, err := stream.ReadTail(ctx, from-1, c.res.Config.Source.Name)
-	if err != nil {
-		return errorpolicy.FromNATS(err)
-	}
-	c.preparer.SetTail(stream, tail)
-	clear(c.waiting)
-	for began := time.Now(); len(items) > 0 && time.Since(began) < sendTime; {
-		n, err := c.preparer.Prepare(ctx, items)
-		if err != nil {
-			return err
-		}
-		if err := c.sendLate(ctx, items[:n]); err != nil {
-			return err
-		}
-		for _, it := range items[:n] {
-			it.Row.DropMessages()
-		}
-		items = items[n:]
-
-		if len(c.waiting) > 0 { // a row could not be sent yet, and the later ones of its aggregate must not overtake it
-			break
-		}
-	}
-	return nil
-}
-
-// sendLate sends requested rows whose messages are prepared, and waits for the answers. It then returns their memory to the
-// budget.
-func (c *chores) sendLate(ctx context.Context, items []inflight.Item) error {
-	now := time.Now()
-	for _, it := range items {
-		defer c.budget.Add(-it.Row.Pub.Size)
-		switch {
-		case it.Row.Pub.Done:
-			ownerOf(it.Row).finished = true
-		case it.Row.Unpublishable == nil:
-			c.publisher.Add(&it.Row.Pub, now)
-		}
-	}
-	return c.send(ctx)
+	return true, answer.Done, q.answer(ctx, r, &answer, revision)
 }
 
 // answer writes the answer to a request, provided that the stored answer is still at revision, which is 0 if there was none. If
 // another instance has written first, that answer stays, and this is no error.
-func (c *chores) answer(ctx context.Context, r *request, a *parking.Answer, revision uint64) error {
-	_, err := c.putAnswer(ctx, r, a, revision)
+func (q *requests) answer(ctx context.Context, r *request, a *parking.Answer, revision uint64) error {
+	_, err := q.putAnswer(ctx, r, a, revision)
 	if errors.Is(err, publish.ErrChanged) {
 		return nil
 	}
 	return errorpolicy.FromNATS(err)
 }
 
-func (c *chores) putAnswer(ctx context.Context, r *request, a *parking.Answer, revision uint64) (uint64, error) {
+func (q *requests) putAnswer(ctx context.Context, r *request, a *parking.Answer, revision uint64) (uint64, error) {
 	var m event.Message
-	a.Fill(&m, c.res.Config.Source.Name, "")
-	return c.res.Conn.Put(ctx, parking.AnswerKey(c.res.Config.Source.Name, r.revision), m.Body, revision, m.Headers...)
+	a.Fill(&m, q.res.Config.Source.Name, "")
+	return q.res.Conn.Put(ctx, parking.AnswerKey(q.res.Config.Source.Name, r.revision), m.Body, revision, m.Headers...)
 }

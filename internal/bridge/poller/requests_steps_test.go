@@ -47,7 +47,7 @@ func TestTheNextStepOfARetryOrDiscard(t *testing.T) {
 		}
 
 		revision++
-		_, done, err := c.retryOrDiscard(ctx, &request{&parking.Request{Action: step.action, Rows: []parking.Ref{entry.Ref()}}, revision})
+		_, done, err := c.chores.requests.retryOrDiscard(ctx, &request{&parking.Request{Action: step.action, Rows: []parking.Ref{entry.Ref()}}, revision})
 		s.must(err)
 		answer := open
 		if done {
@@ -61,7 +61,7 @@ func TestTheNextStepOfARetryOrDiscard(t *testing.T) {
 	// A row without an entry was published, so it is too late to discard it.
 	late := &request{&parking.Request{Action: parking.Discard, Rows: []parking.Ref{{Name: "gone"}}}, revision + 1}
 	for range 2 { // the second time, another instance has answered first
-		_, _, err := c.retryOrDiscard(ctx, late)
+		_, _, err := c.chores.requests.retryOrDiscard(ctx, late)
 		s.must(err)
 	}
 	if got := s.answerTo(late.revision).Refused[0]; got != parking.RefusedAlready(parking.Released) {
@@ -71,14 +71,14 @@ func TestTheNextStepOfARetryOrDiscard(t *testing.T) {
 	// Another instance has changed the entry since this one read it.
 	outdated := s.changeEntry(c, "1", func(r *parking.Row) { r.Table, r.State = ours, parking.Parked })
 	s.changeEntry(c, "1", func(r *parking.Row) { r.State = parking.Waiting })
-	s.must(c.retryOrDiscardRow(ctx, outdated, true))
+	s.must(c.chores.requests.retryOrDiscardRow(ctx, outdated, true))
 	if state := s.entryWithID(c, "1").State; state != parking.Waiting {
 		t.Errorf("a row that another instance retries is %s", state)
 	}
-	s.must(c.retryOrDiscardRow(ctx, &parking.Row{Source: "app", Name: "gone"}, true))
+	s.must(c.chores.requests.retryOrDiscardRow(ctx, &parking.Row{Source: "app", Name: "gone"}, true))
 
 	// An error of a row's table stops only that outbox, if there are others.
-	c.tables = append(c.tables, outbox)
+	c.addTable(outbox)
 	c.setbacks.end(ours)
 	denied := &pgconn.PgError{Code: pgerr.InsufficientPrivilege}
 	for _, kept := range []struct {
@@ -86,7 +86,7 @@ func TestTheNextStepOfARetryOrDiscard(t *testing.T) {
 		err   error
 		want  bool
 	}{{removed, denied, false}, {ours, errUnknownOutcome, false}, {ours, denied, true}} {
-		err := c.containFor(ctx, &parking.Row{Table: kept.table}, kept.err)
+		err := c.chores.requests.containFor(ctx, &parking.Row{Table: kept.table}, kept.err)
 		if (err == nil) != kept.want || c.setbacks.has(outbox) != kept.want {
 			t.Errorf("%+v: the session gets %v", kept, err)
 		}
@@ -117,13 +117,13 @@ func TestRequestedRowsArePublishedOnceAndInOrder(t *testing.T) {
 		revision++
 		r := &request{&parking.Request{Action: parking.Publish, Table: "public.outbox", Keys: keys, Late: event.LateReplay, Run: run}, revision}
 		if earlier != nil {
-			s.must(c.answer(ctx, r, earlier, 0))
+			s.must(c.chores.requests.answer(ctx, r, earlier, 0))
 		}
 		return r
 	}
 	want := func(when string, r *request, done bool, messages int) {
 		t.Helper()
-		_, isDone, err := c.carryOutRequest(ctx, r)
+		_, isDone, err := c.chores.requests.carryOutRequest(ctx, r)
 		if got := len(s.messages()); err != nil || isDone != done || got != messages {
 			t.Fatalf("%s: the request is done: %t, the stream has %d messages, error: %v", when, isDone, got, err)
 		}
@@ -153,7 +153,7 @@ func TestRequestedRowsArePublishedOnceAndInOrder(t *testing.T) {
 	// Until the search for stored rows is complete, a repair could store them twice.
 	stopped, cancel := context.WithCancel(ctx)
 	cancel()
-	if changed, done, err := c.carryOutRequest(stopped, replay("", nil, keys...)); !changed || done || !errors.Is(err, context.Canceled) {
+	if changed, done, err := c.chores.requests.carryOutRequest(stopped, replay("", nil, keys...)); !changed || done || !errors.Is(err, context.Canceled) {
 		t.Errorf("a repair whose search was cut short is to be continued: %t, is done: %t, error: %v", changed, done, err)
 	}
 }

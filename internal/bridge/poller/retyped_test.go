@@ -23,7 +23,7 @@ func TestRunningPollerReadsTheTableAgainAfterAChangeOfType(t *testing.T) {
 
 			s.insert("a", 1)
 			s.exec("ALTER TABLE outbox " + change)
-			if _, _, err := p.poll(t.Context(), p.tables[0]); !errors.Is(err, errorpolicy.ErrOutboxChanged) {
+			if _, _, err := p.chores.poll(t.Context(), p.tables[0]); !errors.Is(err, errorpolicy.ErrOutboxChanged) {
 				t.Fatalf("the running poller ends its batch with %v", err)
 			}
 			p.close()

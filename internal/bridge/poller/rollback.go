@@ -43,10 +43,7 @@ func (s *Starter) searchRollback(ctx context.Context, found survey) (stop func()
 		s.searchWasCut = false
 		return func() {}
 	}
-	search := rollbackSearch{res: s.res, store: s.res.Records(), streams: map[string]*markedStream{}}
-	for name, w := range s.streams.byName {
-		search.streams[name] = &markedStream{records: []streamRecord{w.own, w.stored}}
-	}
+	search := rollbackSearch{res: s.res, store: s.res.Records(), streams: s.streams.forSearch()}
 
 	limited, cancel := context.WithTimeout(ctx, rollbackLimit)
 	done := make(chan struct{})
@@ -71,7 +68,16 @@ func (s *Starter) searchRollback(ctx context.Context, found survey) (stop func()
 	}
 }
 
-// rollbackSearch is one search for marked rows that the streams lack.
+// forSearch returns a copy of the stream records for a rollbackSearch. No worker may be running.
+func (s *Streams) forSearch() map[string]*markedStream {
+	all := map[string]*markedStream{}
+	for name, w := range s.byName {
+		all[name] = &markedStream{records: []streamRecord{w.own, w.stored}}
+	}
+	return all
+}
+
+// rollbackSearch is one search for marked rows that the streams lack. It has a goroutine and a connection of its own, and owns its fields.
 type rollbackSearch struct {
 	res     *instance.Resources
 	store   records.Store

@@ -59,8 +59,8 @@ func TestStoredRowsAreSentAgainBehindARowThatDisplacesThem(t *testing.T) {
 	b.Stream.MaxMsgsPerSubject = 1
 	b.replacing = map[int64]bool{}
 
-	p.skipStored(b, b.rows[:1])
-	p.skipStored(b, b.rows[1:])
+	p.sender.skipStored(b, b.rows[:1])
+	p.sender.skipStored(b, b.rows[1:])
 
 	if !b.rows[1].Pub.Done {
 		t.Error("the row of another aggregate is sent again")

@@ -13,16 +13,16 @@ import (
 // poll publishes the next rows of an outbox, if it has any. It returns how many it has marked or deleted, and whether the next poll is to
 // follow at once (see outcome.pollAgainAtOnce). Most polls find no rows, and send only the statement of search.
 func (w *worker) poll(ctx context.Context, t *table) (n int, again bool, err error) {
-	ctx, limit := newTimeLimit(ctx, w.whyOverdue)
+	ctx, limit := newTimeLimit(ctx, w.sender.whyOverdue)
 	defer func() { err = limit.end(ctx, err) }()
 	t.releaseUnkept()
 
-	if err := w.setPolling(ctx, true); err != nil {
+	if err := w.db.setPolling(ctx, true); err != nil {
 		return 0, false, err
 	}
-	due, err := w.search(ctx, t)
+	due, err := t.search(ctx, w.parked)
 	if err != nil {
-		return 0, false, inPostgres(ctx, w.explainFailedSearch(ctx, t, err))
+		return 0, false, inPostgres(ctx, t.explainFailedSearch(ctx, err))
 	}
 	if len(due) > 0 {
 		return w.publishBatch(ctx, t, due, limit)
@@ -30,7 +30,7 @@ func (w *worker) poll(ctx context.Context, t *table) (n int, again bool, err err
 
 	w.full.record(t, 0, false)
 	if w.parked.isDue() {
-		again, err = w.readParked(ctx)
+		again, err = w.parked.refresh(ctx)
 	}
 	return 0, again, err
 }
@@ -40,20 +40,20 @@ func (w *worker) poll(ctx context.Context, t *table) (n int, again bool, err err
 //
 // If the table lacks the index of unpublished rows, it returns all partitions without asking. A search would then cost as
 // much as reading the rows.
-func (w *worker) search(ctx context.Context, t *table) (due []int32, err error) {
+func (t *table) search(ctx context.Context, parked *parkedRows) (due []int32, err error) {
 	if !t.sql.Indexed {
 		return everyPartition(), nil
 	}
 
 	began := time.Now()
-	blocked := w.parked.blocked(t)
+	blocked := parked.blocked(t)
 	query, args := t.sql.Search(false, t.layout), []any{blocked.aggregates, blocked.orderValues, t.Table.Name}
 	from, applies := t.floor.next(began)
 	if applies && !t.sql.ByID && !t.sql.Whole {
 		query, args = t.sql.Search(true, t.layout), append(args, from)
 	}
 
-	rows, _ := w.sql.Query(ctx, query, args...) // ForEachRow returns the error of the query too
+	rows, _ := t.db.Query(ctx, query, args...) // ForEachRow returns the error of the query too
 	var (
 		heads []int64
 		part  int32
@@ -74,11 +74,11 @@ func (w *worker) search(ctx context.Context, t *table) (due []int32, err error) 
 // explainFailedSearch returns the best error for a search that has failed. If PostgreSQL has refused the statement, the
 // table may have been altered. lockTable checks for that, and its error names the change. The result is nil if lockTable has
 // stopped the outbox and reported the reason itself.
-func (w *worker) explainFailedSearch(ctx context.Context, t *table, failure error) error {
-	if pgerr.Code(failure) == "" || pgsession.IsLockTimeout(failure) || w.sql.IsClosed() {
+func (t *table) explainFailedSearch(ctx context.Context, failure error) error {
+	if pgerr.Code(failure) == "" || pgsession.IsLockTimeout(failure) || t.db.IsClosed() {
 		return failure
 	}
-	if locked, err := w.lockTable(ctx, t); !locked {
+	if locked, err := t.lockTable(ctx); !locked {
 		return err
 	}
 	return failure

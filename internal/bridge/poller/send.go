@@ -35,25 +35,25 @@ const tick = 20 * time.Millisecond
 //   - the cause of ctx, a loss of the stream, or any other error, which all end the session as errUnknownOutcome does, unless contain keeps them with the outbox.
 //
 // After an error, messages may still be in flight. So send must be called through whileLocked, which waits for them.
-func (w *worker) send(ctx context.Context) error {
+func (s *sender) send(ctx context.Context) error {
 	ticker := time.NewTicker(tick)
 	defer ticker.Stop()
-	underWay, _ := w.publisher.InFlight()
-	rows := underWay + w.publisher.Waiting()
-	bytes := w.budget.Used()
-	w.res.AddInFlight(rows, bytes)
-	defer w.res.AddInFlight(-rows, -bytes)
+	underWay, _ := s.publisher.InFlight()
+	rows := underWay + s.publisher.Waiting()
+	bytes := s.budget.Used()
+	s.res.AddInFlight(rows, bytes)
+	defer s.res.AddInFlight(-rows, -bytes)
 
 	// Acknowledgements may have queued up during a slow look-up of geometries. They are read before the first Tick, which would
 	// otherwise take them for overdue.
 	unread := 0
-	if w.lookup != nil {
-		unread = len(w.acks.C)
+	if s.lookup != nil {
+		unread = len(s.acks.C)
 	}
 
 	checked, begun := time.Now(), make(chan struct{}, 1)
 	begun <- struct{}{} // makes the loop call Tick at once, which sends the rows that the publisher has gathered
-	for !w.publisher.Idle() {
+	for !s.publisher.Idle() {
 		if ctx.Err() != nil {
 			return errorpolicy.FromNATS(context.Cause(ctx))
 		}
@@ -61,20 +61,20 @@ func (w *worker) send(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return errorpolicy.FromNATS(context.Cause(ctx))
-		case m := <-w.acks.C:
+		case m := <-s.acks.C:
 			unread--
-			err = w.answered(ctx, m)
-		case <-w.res.Link.Changed:
+			err = s.answered(ctx, m)
+		case <-s.res.Link.Changed:
 		case <-begun:
 		case <-ticker.C:
-			w.res.Health.Beat()
+			s.res.Health.Beat()
 		}
 
 		now := time.Now()
 		if err == nil && unread <= 0 {
-			err = w.publisher.Tick(now)
+			err = s.publisher.Tick(now)
 			if unsent := (*ordered.SendError)(nil); errors.As(err, &unsent) {
-				err = w.parkOrFail(unsent.Row, err, now)
+				err = s.parkOrFail(unsent.Row, err, now)
 			}
 		}
 		if err != nil {
@@ -87,27 +87,27 @@ func (w *worker) send(ctx context.Context) error {
 		//     the batch, and not the session.
 		//   - Both come before errStreamFull and errTimeIsUp. After those two errors, publishBatch assumes that a row without an
 		//     acknowledgement is not stored. If that were wrong, the row would be stored twice.
-		link := w.res.Link.State()
+		link := s.res.Link.State()
 		if link.Fatal != nil {
 			return errorpolicy.FromNATS(link.Fatal)
 		}
-		if w.sender.refused > 0 {
+		if s.atomics.refused > 0 {
 			return errAtomicRefused
 		}
-		reason, unknown := w.publisher.Uncertain()
+		reason, unknown := s.publisher.Uncertain()
 		// ReasonStale means that the stream was searched for these rows too long ago. lookUpAgain, below, repeats the search. With
 		// any other reason, the outcome of a message is unknown.
 		outcomeUnknown := unknown && reason != publish.ReasonStale
-		if outcomeUnknown || link.Drops != w.drops {
+		if outcomeUnknown || link.Drops != s.drops {
 			return errorpolicy.FromNATS(errUnknownOutcome)
 		}
 
-		timeIsUp := !w.sendUntil.IsZero() && now.After(w.sendUntil)
-		switch why, _, probing := w.publisher.Probing(); {
+		timeIsUp := !s.sendUntil.IsZero() && now.After(s.sendUntil)
+		switch why, _, probing := s.publisher.Probing(); {
 		case probing && why == publish.ReasonStreamFull:
 			return errStreamFull
 		case probing && time.Since(checked) > checkEvery: // a deleted stream gives no answer either, and retrying would never end
-			if err := w.checkStreams(ctx); publish.IsLoss(err) {
+			if err := s.checkStreams(ctx); publish.IsLoss(err) {
 				return err
 			}
 			checked = time.Now()
@@ -116,14 +116,14 @@ func (w *worker) send(ctx context.Context) error {
 			// retries after a failure, or waits for lookUpAgain. Those waits go on, and batchTimeout bounds them.
 			return errTimeIsUp
 		}
-		if sent, _ := w.publisher.InFlight(); unknown && sent == 0 {
-			if err := w.lookUpAgain(ctx); err != nil {
+		if sent, _ := s.publisher.InFlight(); unknown && sent == 0 {
+			if err := s.lookUpAgain(ctx); err != nil {
 				return err
 			}
 		}
 	}
 	// The publisher tracks finished rows until a checkpoint covers them. A poller writes none, so it lets the publisher forget them here.
-	w.publisher.Covered(w.publisher.Progress().FinishedRows, time.Now())
+	s.publisher.Covered(s.publisher.Progress().FinishedRows, time.Now())
 	return nil
 }
 
@@ -132,11 +132,11 @@ func (w *worker) send(ctx context.Context) error {
 //
 // It returns cause or a more serious error, never nil. If a message stays unanswered, the result is never an error that ends
 // only the batch (see endsEarly). The caller would otherwise assume that this message is not stored.
-func (w *worker) drain(ctx context.Context, cause error) error {
-	w.publisher.Halt()
+func (s *sender) drain(ctx context.Context, cause error) error {
+	s.publisher.Halt()
 	timeout := grace
 	if errors.Is(cause, errTimeIsUp) { // nothing has failed, so the answers may take as long as usual
-		timeout = max(grace, w.res.Config.Publish.AckTimeout)
+		timeout = max(grace, s.res.Config.Publish.AckTimeout)
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout)
 	defer cancel()
@@ -148,75 +148,75 @@ func (w *worker) drain(ctx context.Context, cause error) error {
 			cause = err
 		}
 	}
-	for sent, _ := w.publisher.InFlight(); sent > w.sender.refused; sent, _ = w.publisher.InFlight() {
+	for sent, _ := s.publisher.InFlight(); sent > s.atomics.refused; sent, _ = s.publisher.InFlight() {
 		select {
-		case m := <-w.acks.C:
-			fail(w.answered(ctx, m))
+		case m := <-s.acks.C:
+			fail(s.answered(ctx, m))
 		case <-time.After(tick):
-			if len(w.acks.C) == 0 && (ctx.Err() != nil || w.res.Link.State().Drops != w.drops) {
-				w.res.Conn.Drop() // unsent messages must not arrive after another poller has taken the partitions
+			if len(s.acks.C) == 0 && (ctx.Err() != nil || s.res.Link.State().Drops != s.drops) {
+				s.res.Conn.Drop() // unsent messages must not arrive after another poller has taken the partitions
 				fail(errorpolicy.FromNATS(errUnknownOutcome))
 				return cause
 			}
 		}
 	}
 
-	if w.sender.refused > 0 {
-		w.res.Metrics.AddRetries(publish.ReasonBatch, uint64(w.sender.refused))
+	if s.atomics.refused > 0 {
+		s.res.Metrics.AddRetries(publish.ReasonBatch, uint64(s.atomics.refused))
 		fail(errAtomicRefused)
 	}
 	return cause
 }
 
 // countRetries adds the publisher's retries since the last call to the metrics. Call it before resetPublisher, which forgets them.
-func (w *worker) countRetries() {
-	for reason, n := range w.publisher.Stats().Retries {
-		w.res.Metrics.AddRetries(reason, n-w.retries[reason])
-		w.retries[reason] = n
+func (s *sender) countRetries() {
+	for reason, n := range s.publisher.Stats().Retries {
+		s.res.Metrics.AddRetries(reason, n-s.retries[reason])
+		s.retries[reason] = n
 	}
 }
 
 // answered handles the answer of NATS to a row's message, or to a write to the bucket. An acknowledgement goes to stored, a possible
 // duplicate to verifyDuplicate, and a refused row to parkOrFail. So nil does not mean that the row is stored.
-func (w *worker) answered(ctx context.Context, m *nats.Msg) error {
+func (s *sender) answered(ctx context.Context, m *nats.Msg) error {
 	now := time.Now()
-	rows, err := w.publisher.Ack(m, now)
-	w.sender.answered(m, len(rows) > 0)
+	rows, err := s.publisher.Ack(m, now)
+	s.atomics.answered(m, len(rows) > 0)
 	var duplicate *ordered.DuplicateError
 	switch {
 	case errors.As(err, &duplicate):
-		return w.verifyDuplicate(ctx, duplicate)
+		return s.verifyDuplicate(ctx, duplicate)
 	case err != nil && len(rows) == 0:
 		return errorpolicy.FromNATS(err)
 	case err != nil:
-		return w.parkOrFail(rows[0], err, now)
+		return s.parkOrFail(rows[0], err, now)
 	}
 	for _, r := range rows {
-		w.stored(r, now)
+		s.stored(r, now)
 	}
 	return nil
 }
 
 // stored handles a message that NATS has stored. For a row of a table, it sets row.finished, which allows the row to be
 // marked, and updates the metrics. For a write to the bucket, it only calls the callback Stored.
-func (w *worker) stored(r *ordered.Row, now time.Time) {
+func (s *sender) stored(r *ordered.Row, now time.Time) {
 	in := inflight.Of(r)
 	if in.Stored != nil {
 		in.Stored(r.Seq, now)
 	}
-	if r.Stream == w.res.Bucket {
+	if r.Stream == s.res.Bucket {
 		return
 	}
 	ownerOf(in).finished = true
-	w.res.Metrics.Publish.Observe(now.Sub(r.Sent).Seconds())
-	if w.showsLatency(in) {
-		w.res.Metrics.CommitToAck.Observe(max(0, now.Sub(in.Event.CreatedAt).Seconds()))
+	s.res.Metrics.Publish.Observe(now.Sub(r.Sent).Seconds())
+	if s.showsLatency(in) {
+		s.res.Metrics.CommitToAck.Observe(max(0, now.Sub(in.Event.CreatedAt).Seconds()))
 	}
-	w.counts.Lock()
-	w.res.Metrics.CountStored(in.Event.EventType)
-	w.counts.Unlock()
+	s.counts.Lock()
+	s.res.Metrics.CountStored(in.Event.EventType)
+	s.counts.Unlock()
 	if r.Duplicate {
-		w.res.Metrics.Duplicates.Inc()
+		s.res.Metrics.Duplicates.Inc()
 	} else {
 		r.Stream.Acknowledged(publish.Mark{Seq: r.Seq, MsgID: r.Msg.ID}, r.Sent)
 	}
@@ -225,12 +225,12 @@ func (w *worker) stored(r *ordered.Row, now time.Time) {
 // showsLatency reports whether a row counts for the metric of the time from commit to acknowledgement. A poller does not
 // know the time of the commit, and uses created_at instead. That would mislead for a row that is late, requested or has a
 // due time, and for a created_at without a time zone.
-func (w *worker) showsLatency(r *inflight.Row) bool {
+func (s *sender) showsLatency(r *inflight.Row) bool {
 	late := r.Event.Late != "" || ownerOf(r).requested
-	if late || w.batch == nil || r.Event.CreatedAt.IsZero() {
+	if late || s.batch == nil || r.Event.CreatedAt.IsZero() {
 		return false
 	}
-	t := w.batch.described
+	t := s.batch.described
 	return t.Due == "" && !t.Times().CreatedWithoutZone()
 }
 
@@ -241,7 +241,7 @@ func (w *worker) showsLatency(r *inflight.Row) bool {
 //   - If another event has used the id, the row is sent again under a new one.
 //   - If the message is lost, or the row cannot get a new id, the row stays unpublished. A later batch stores it, once the
 //     duplicate window has passed.
-func (w *worker) verifyDuplicate(ctx context.Context, d *ordered.DuplicateError) error {
+func (s *sender) verifyDuplicate(ctx context.Context, d *ordered.DuplicateError) error {
 	same, err := d.Row.Stream.VerifyDuplicate(ctx, d.Seq, &d.Row.Row)
 	now := time.Now()
 	// If another event has used the id, the row needs a new one. With a slot, its WAL position is added. A polled row has none, so its row
@@ -252,17 +252,17 @@ func (w *worker) verifyDuplicate(ctx context.Context, d *ordered.DuplicateError)
 	case err != nil && !errors.Is(err, publish.ErrForgotten):
 		return errorpolicy.FromNATS(err)
 	case same:
-		if w.publisher.Confirm(d.Row, d.Seq, now) {
-			w.stored(d.Row, now)
+		if s.publisher.Confirm(d.Row, d.Seq, now) {
+			s.stored(d.Row, now)
 		}
-	case err == nil && inBatch && w.publisher.Rename(d.Row, event.Position{Commit: decoder.LSN(owner.rowIdentity)}, now):
-		w.res.Log.Info("message id already used by another event; publishing the row under a new id", "stream", d.Row.Stream.Name, "sequence", d.Seq)
+	case err == nil && inBatch && s.publisher.Rename(d.Row, event.Position{Commit: decoder.LSN(owner.rowIdentity)}, now):
+		s.res.Log.Info("message id already used by another event; publishing the row under a new id", "stream", d.Row.Stream.Name, "sequence", d.Seq)
 	default:
 		// While a command publishes by itself, notice.InResult keeps this warning out of its output. The command shows the wait once, as
 		// its progress.
-		w.res.Log.WarnContext(notice.InResult.Mark(ctx), "row rejected as a duplicate, but its message is not in the stream; retrying after the duplicate window",
+		s.res.Log.WarnContext(notice.InResult.Mark(ctx), "row rejected as a duplicate, but its message is not in the stream; retrying after the duplicate window",
 			"stream", d.Row.Stream.Name, "sequence", d.Seq, "id", d.Row.Msg.ID, "window", d.Row.Stream.DuplicateWindow)
-		w.remove(d.Row)
+		s.remove(d.Row)
 	}
 	return nil
 }
@@ -270,24 +270,24 @@ func (w *worker) verifyDuplicate(ctx context.Context, d *ordered.DuplicateError)
 // parkOrFail handles a message that the stream or the client has refused. If the fault lies in the row itself, such as its
 // size, the row is parked. A row that a command has requested is not parked: it gets Unpublishable, which the answer
 // reports. Any other refusal is returned as an error, and so is a refused write to the bucket.
-func (w *worker) parkOrFail(r *ordered.Row, err error, now time.Time) error {
-	if class, _ := publish.Classify(err); class != publish.Poison || r.Stream == w.res.Bucket {
+func (s *sender) parkOrFail(r *ordered.Row, err error, now time.Time) error {
+	if class, _ := publish.Classify(err); class != publish.Poison || r.Stream == s.res.Bucket {
 		return errorpolicy.FromNATS(fmt.Errorf("publish to stream %s: %w", r.Stream.Name, err))
 	}
-	w.remove(r)
+	s.remove(r)
 	owner := ownerOf(inflight.Of(r))
 	owner.Unpublishable = err
 	if !owner.requested {
-		w.park(owner, now)
+		s.park(owner, now)
 	}
 	return nil
 }
 
 // remove takes a row out of the publisher, together with the later rows of its aggregate, which must not overtake it. They
 // all stay unpublished, and this batch sends no further row of that aggregate.
-func (w *worker) remove(r *ordered.Row) {
-	w.waiting[ownerOf(inflight.Of(r)).aggregate] = true
-	for _, behind := range w.publisher.Remove(r) {
-		w.publisher.MarkDone(behind)
+func (s *sender) remove(r *ordered.Row) {
+	s.waiting[ownerOf(inflight.Of(r)).aggregate] = true
+	for _, behind := range s.publisher.Remove(r) {
+		s.publisher.MarkDone(behind)
 	}
 }

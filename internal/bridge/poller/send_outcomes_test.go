@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -36,20 +37,20 @@ func (s *scriptedServer) PublishMsg(m *nats.Msg) error {
 	return s.refusal
 }
 
-// sendingOneRow returns a worker that has passed a requested row to its publisher.
-func sendingOneRow(server *scriptedServer, stream *publish.Stream) (*worker, *row) {
+// sendingOneRow returns a sender that has passed a requested row to its publisher.
+func sendingOneRow(server *scriptedServer, stream *publish.Stream) (*sender, *row) {
 	const ackTimeout = time.Minute
 	server.answers = make(chan *nats.Msg, 100)
-	w := &worker{
-		session: &session{}, acks: &publish.Acks{C: server.answers}, sender: &atomicSender{Sender: server},
-		budget: inflight.NewBudget(1 << 20), waiting: map[int64]bool{},
+	w := &sender{
+		acks: &publish.Acks{C: server.answers}, atomics: &atomicSender{Sender: server},
+		budget: inflight.NewBudget(1 << 20), waiting: map[int64]bool{}, counts: new(sync.Mutex),
 		res: &instance.Resources{
 			Config: &config.Config{}, Link: liveness.NewLink(), Health: health.NewHealth(0), Metrics: metrics.New("s"), Stats: metrics.NewStats(),
 		},
 	}
 	w.res.Config.Publish.AckTimeout = ackTimeout
 	w.res.Link.Back()
-	w.publisher = ordered.New(w.sender, "inbox", ordered.Options{AckTimeout: ackTimeout})
+	w.publisher = ordered.New(w.atomics, "inbox", ordered.Options{AckTimeout: ackTimeout})
 
 	r := &row{Row: new(inflight.Pool).Get(), requested: true}
 	r.Owner, r.Pub.Stream = r, stream
@@ -65,11 +66,11 @@ func TestWhatBecomesOfARowThatIsSent(t *testing.T) {
 	tooLarge, forbidden, unavailable := refused(400, 10054), refused(400, 10060), refused(503, 10008)
 	errRefused := errors.New("a refusal of the stream")
 	stream := &publish.Stream{Name: "S"}
-	shortOfTime := func(w *worker) { w.sendUntil = time.Now().Add(time.Second / 2) }
+	shortOfTime := func(w *sender) { w.sendUntil = time.Now().Add(time.Second / 2) }
 
 	for name, c := range map[string]struct {
 		server                  scriptedServer
-		before                  func(*worker)
+		before                  func(*sender)
 		want                    error
 		finished, unpublishable bool
 	}{
@@ -77,13 +78,13 @@ func TestWhatBecomesOfARowThatIsSent(t *testing.T) {
 		"the client finds it too large":      {server: scriptedServer{refusal: nats.ErrMaxPayload}, unpublishable: true},
 		"the stream finds it too large":      {server: scriptedServer{answer: tooLarge}, unpublishable: true},
 		"the refusal is not the row's fault": {server: scriptedServer{answer: forbidden}, want: errRefused},
-		"NATS refuses the login":             {before: func(w *worker) { w.res.Link.Refused(nats.ErrAuthorization) }, want: nats.ErrAuthorization},
+		"NATS refuses the login":             {before: func(w *sender) { w.res.Link.Refused(nats.ErrAuthorization) }, want: nats.ErrAuthorization},
 		"the time is up":                     {before: shortOfTime, want: errTimeIsUp},
 		"the time is up during retries": {
 			server: scriptedServer{answer: unavailable}, before: shortOfTime, want: context.DeadlineExceeded,
 		},
 		"it is an entry of the bucket": {
-			server: scriptedServer{answer: tooLarge}, before: func(w *worker) { w.res.Bucket = stream }, want: errRefused,
+			server: scriptedServer{answer: tooLarge}, before: func(w *sender) { w.res.Bucket = stream }, want: errRefused,
 		},
 	} {
 		synctest.Test(t, func(t *testing.T) {

@@ -22,8 +22,8 @@ import (
 // two cores a fourth worker was no faster.
 const workers = 3
 
-// session is what the workers of an instance share. It lasts until one of them fails, and the instance then begins a new one. Each
-// field is safe for concurrent use.
+// session owns what the workers of an instance share, and hands each the parts that it needs. Each part is safe for concurrent use. The
+// session runs in the Starter's goroutine until a worker fails, and the instance then begins a new one.
 type session struct {
 	// progress holds what the workers know together about each outbox, such as where a search may begin. The key is the outbox's name.
 	progress map[string]*progress
@@ -58,7 +58,7 @@ func newSession(r *instance.Resources, streams *Streams, present *presence) *ses
 	}
 	for _, o := range r.Source.Outboxes {
 		s.progress[o.Table.Name] = &progress{floor: floor{orderValue: lowest, newest: lowest}}
-		o.Stream.SetLostUpTo(streams.byName[o.StreamName].own.LostUpTo)
+		o.Stream.SetLostUpTo(streams.of(o.StreamName).lostUpTo())
 	}
 	return s
 }
@@ -92,10 +92,18 @@ func (s *session) run(ctx context.Context, r *instance.Resources, found survey, 
 
 	var running sync.WaitGroup
 	for i, sql := range conns {
-		w := s.newWorker(r, sql)
-		open, loop := w.openFork, w.loop
+		own := r
+		if i > 0 {
+			if own, err = r.Fork(); err != nil {
+				closeAll(ctx, conns[i:])
+				leave(err)
+				break
+			}
+		}
+		w := s.newWorker(own, sql)
+		open, loop := w.open, w.loop
 		if i == 0 {
-			c := &chores{worker: w}
+			c := w.newChores(sync.OnceFunc(func() { close(s.prepared) }))
 			open, loop = func(ctx context.Context) error { return c.open(ctx, found, strict) }, c.loop
 		}
 		if err := open(ctx); err != nil {

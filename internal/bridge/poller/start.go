@@ -139,7 +139,7 @@ func (s *Starter) checkPolling(ctx context.Context) (found survey, err error) {
 
 	s.stopStandIn = s.presence.standIn(ctx, s.res)
 
-	neverPolled := s.presence.me.Load().Token == ""
+	neverPolled := !s.presence.hasToken()
 	locked, err := findLocked(ctx, sql, s.res.Source)
 	if err == nil && neverPolled {
 		locked, err = s.awaitReadable(ctx, sql, locked)

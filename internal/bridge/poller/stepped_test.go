@@ -118,8 +118,23 @@ func (s *stepped) resources(mapping string) *instance.Resources {
 	return r
 }
 
+// lead is the first worker of an instance, with its chores.
+type lead struct {
+	*worker
+	chores *chores
+}
+
+func withChores(w *worker) *lead { return &lead{w, w.newChores(func() {})} }
+
+// addTable gives the worker a further table.
+func (p *lead) addTable(t *table) {
+	t.res, t.db = p.res, p.db
+	p.tables = append(p.tables, t)
+	p.chores.tables, p.chores.requests.tables, p.parked.tables = p.tables, p.tables, p.tables
+}
+
 // open returns the poller of a new instance. Its mapping replaces the recorded one.
-func (s *stepped) open(mapping string) *chores {
+func (s *stepped) open(mapping string) *lead {
 	s.Helper()
 	r := s.resources(mapping)
 	s.exec("DO $do$ " + r.Source.Outboxes[0].Spec().IndexBlock() + " $do$")
@@ -129,35 +144,34 @@ func (s *stepped) open(mapping string) *chores {
 	s.must(err)
 	sql, err := r.Source.ConnectSQL(s.Context(), "poll")
 	s.must(err)
-	p := &chores{worker: newSession(r, &streams, newPresence(&owner.Poller{})).newWorker(r, sql)}
+	p := withChores(newSession(r, &streams, newPresence(&owner.Poller{})).newWorker(r, sql))
 	s.Cleanup(p.close)
 	found, err := readSurvey(s.Context(), sql, r.Source.Outboxes)
 	s.must(err)
-	p.listTables()
-	s.must(p.openTables(s.Context(), found, true))
-	s.must(p.openPublisher(s.Context()))
+	s.must(p.chores.openTables(s.Context(), found, true))
+	s.must(p.open(s.Context()))
 
-	recorded, err := p.getMapping(s.Context(), p.tables[0])
+	recorded, err := p.tables[0].getMapping(s.Context())
 	s.must(err)
 	if !p.tables[0].agreed {
-		s.must(p.replaceMapping(s.Context(), p.tables[0], recorded.Version))
+		s.must(p.chores.replaceMapping(s.Context(), p.tables[0], recorded.Version))
 	}
 	return p
 }
 
 // batch runs a batch of up to limit rows, and reports whether another may get further.
-func (s *stepped) batch(p *chores, limit int) bool {
+func (s *stepped) batch(p *lead, limit int) bool {
 	s.Helper()
 	t := p.tables[0]
 	t.limit = limit
 	t.floor.reset()
-	finished, again, err := p.poll(s.Context(), t)
+	finished, again, err := p.chores.poll(s.Context(), t)
 	s.must(err)
 	return finished > 0 || again
 }
 
 // lostBatch runs a batch whose commit is lost.
-func (s *stepped) lostBatch(p *chores, limit int) {
+func (s *stepped) lostBatch(p *lead, limit int) {
 	s.Helper()
 	before := s.pending()
 	s.batch(p, limit)
@@ -165,7 +179,7 @@ func (s *stepped) lostBatch(p *chores, limit int) {
 }
 
 // drain runs batches until one gets no further.
-func (s *stepped) drain(p *chores, limit int) {
+func (s *stepped) drain(p *lead, limit int) {
 	s.Helper()
 	for range 200 {
 		if !s.batch(p, limit) {

@@ -89,7 +89,7 @@ func TestACheckNoticesAPurgeDuringTheFirstBatchAndSavesItsRecord(t *testing.T) {
 
 	// A batch fails for another reason, after its message was purged.
 	check(handle.Purge(ctx))
-	p := &worker{res: &instance.Resources{Link: liveness.NewLink()}, session: &session{streams: &Streams{byName: map[string]*watchedStream{"S": w}}}}
+	p := &sender{res: &instance.Resources{Link: liveness.NewLink()}, streams: &Streams{byName: map[string]*watchedStream{"S": w}}}
 	failed := &batch{table: &table{Outbox: &source.Outbox{Stream: stream, StreamName: "S"}}}
 	if err := p.lossOr(ctx, failed, errUnknownOutcome); !publish.IsLoss(err) {
 		t.Errorf("the batch ends with %v, want a loss", err)

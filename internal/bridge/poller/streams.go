@@ -100,6 +100,9 @@ func (r *streamRecord) verifyWith(ctx context.Context, v *publish.Verifier, how 
 // together with the messages. The zero value is ready for use.
 type Streams struct{ byName map[string]*watchedStream }
 
+// of returns the records of a stream. Load must have been called.
+func (s *Streams) of(name string) *watchedStream { return s.byName[name] }
+
 // watchedStream holds two stream records of one stream: what this process knows, and what the bucket has. The workers share it.
 type watchedStream struct {
 	conn *publish.Conn

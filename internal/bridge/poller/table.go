@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/polled"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
@@ -21,9 +22,13 @@ const (
 	indexEvery = 30 * time.Second
 )
 
-// table is one worker's own view of an outbox: its definition, the SQL statements that poll it, and the state between batches.
+// table is one worker's own view of an outbox: its definition, the SQL statements that poll it, and the state between batches. It runs
+// those statements on the worker's connection, and belongs to the worker's goroutine. Other types read its fields, but only the table
+// and its batch set them.
 type table struct {
 	*source.Outbox
+	res *instance.Resources
+	db  *connection
 	// adopted is the result of the outbox's last checks, from which described and sql were copied: see adopt. described is the table's
 	// definition, and sql has the statements that poll it. All three are nil until the outbox has passed the checks of a start.
 	adopted   *opening
@@ -38,8 +43,7 @@ type table struct {
 	// A difference at the next lock shows a migration: see changeTo.
 	layout outboxsql.Layout
 	// lockedAt is when this worker last took the table's locks. checkTable takes them again lockEvery later, to notice faults while the
-	// outbox is empty. It is zero if the worker never has, if the last attempt has failed, or if tryAgain has cleared it so that they are
-	// taken again.
+	// outbox is empty. It is zero if the worker never has, if the last attempt has failed, or after lockSoon.
 	lockedAt time.Time
 	// as tells how the message ids of the table's rows are made, now and under earlier configurations. A search of the stream needs it to
 	// recognize their messages. It is zero until the instances have agreed on the mapping.
@@ -76,44 +80,42 @@ type opening struct {
 	// It is zero until the instances have agreed on the mapping, and only the first worker polls the outbox until then.
 	as missing.PublishedAs
 	// newestRecords holds the newest batch record that any worker of this instance knows, for each partition. It saves reading that record
-	// from NATS: see shareRecords.
+	// from NATS: see batchRecords.share.
 	newestRecords *sync.Map
 	// agreedAt is when a worker last read the mapping record, and found this instance's mapping and no request to change it. The other
 	// workers then need not read the record again: see agree.
 	agreedAt *atomic.Pointer[time.Time]
 }
 
-// adopt copies the latest opening of an outbox into this worker's table.
+// adopt copies the latest opening of the outbox into this worker's table.
 //
 // If the table's definition was read again, the worker forgets all that it knew of the table, including its batch records.
 // The table may have been restored from a backup, so that published rows look unpublished. A worker searches the stream for
 // such rows only if it does not know the partition's record yet.
-func (w *worker) adopt(t *table) {
+func (t *table) adopt(known *batchRecords) {
 	o := t.opened.Load()
 	if o == t.adopted {
 		return
 	}
 	if o.Described != t.described {
 		if t.described != nil {
-			for _, part := range everyPartition() {
-				delete(w.batchRecords, w.recordKey(t, part))
-			}
+			known.forget(t)
 		}
 		*t = table{
-			Outbox: t.Outbox, progress: t.progress, described: o.Described, layout: o.layout, mapping: o.SQL.Mapping(),
-			indexAt: time.Now(), limit: w.res.Config.Poll.Batch, seed: maphash.MakeSeed(),
+			Outbox: t.Outbox, res: t.res, db: t.db, progress: t.progress, described: o.Described, layout: o.layout, mapping: o.SQL.Mapping(),
+			indexAt: time.Now(), limit: t.res.Config.Poll.Batch, seed: maphash.MakeSeed(),
 		}
 	}
 	t.adopted, t.sql, t.as = o, o.SQL, o.as
 }
 
 // amendOpening changes the opening of a table for all workers. They may be reading the present one, so it applies change to a copy,
-// and stores that.
-func (c *chores) amendOpening(t *table, change func(*opening)) {
+// and stores that. Only the chores call it, and change must keep the definition.
+func (t *table) amendOpening(change func(*opening)) {
 	next := *t.adopted
 	change(&next)
 	t.opened.Store(&next)
-	c.adopt(t)
+	t.adopted, t.sql, t.as = &next, next.SQL, next.as
 }
 
 // readStatement returns the query that reads the due rows of some partitions, and its arguments. limit is the total for all
@@ -131,7 +133,7 @@ func (t *table) readStatement(parts []int32, blocked blockedRows, limit int) (st
 }
 
 // progress is the state of an outbox that the workers of an instance share, such as its definition, where a search may begin, and why it is
-// stopped.
+// stopped. Each field is safe for concurrent use. The workers reach it through their tables.
 type progress struct {
 	// opened is the outbox's latest opening, which each worker copies: see adopt. It is nil until the outbox has passed the checks of a
 	// start.
@@ -144,4 +146,13 @@ type progress struct {
 	clash atomic.Pointer[clash]
 	// markStop is nil unless the outbox is stopped because the column that marks its rows as published was replaced.
 	markStop atomic.Pointer[markStop]
+}
+
+// beginBatch returns the statements that begin a batch. pollingSettings steer the planner to the index of unpublished rows.
+// If the table has no such index, the batch undoes that, and lets the planner choose.
+func (t *table) beginBatch() string {
+	if t.sql.Indexed {
+		return beginByIndex
+	}
+	return beginAsPlanned
 }

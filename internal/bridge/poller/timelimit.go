@@ -67,18 +67,18 @@ func (l *timeLimit) end(ctx context.Context, err error) error {
 // whyOverdue returns the error with which a batch ends when its time is up. That names the look-up of geometries if the batch is stuck
 // there. It returns nil while PostGIS is working on a look-up, which has time limits of its own, so the batch gets more time. It is
 // safe for concurrent use.
-func (w *worker) whyOverdue() error {
-	if w.lookup == nil {
+func (s *sender) whyOverdue() error {
+	if s.lookup == nil {
 		return errUnknownOutcome
 	}
-	if wait, waiting := w.lookup.Waiting(); waiting {
+	if wait, waiting := s.lookup.Waiting(); waiting {
 		cause := errorpolicy.ErrLookupFails
 		if wait.Cause == health.CausePostgresLock {
 			cause = errorpolicy.ErrHeldUp
 		}
 		return fmt.Errorf("look up geometries: %w: %s", cause, wait.Why)
 	}
-	if w.preparer.LookingUp() {
+	if s.preparer.LookingUp() {
 		return nil
 	}
 	return errUnknownOutcome

@@ -10,7 +10,7 @@ import (
 
 func TestBatchEndsAfterSilenceAndNotDuringALongRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		ctx, limit := newTimeLimit(t.Context(), new(worker).whyOverdue)
+		ctx, limit := newTimeLimit(t.Context(), new(sender).whyOverdue)
 		locked := func(context.Context, time.Time) error { return nil }
 		for range 10 {
 			<-time.After(batchTimeout / 2)

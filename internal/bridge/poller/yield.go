@@ -30,8 +30,8 @@ func retryIfAltered(err error) error {
 
 // lockTable takes the table locks of takeLocks, but locks no partition. Inside a transaction the locks last until its end.
 // Outside one, the call only checks that the table can be locked and has not changed.
-func (w *worker) lockTable(ctx context.Context, t *table) (locked bool, err error) {
-	_, locked, err = w.takeLocks(ctx, t, "", outboxsql.ClaimNone)
+func (t *table) lockTable(ctx context.Context) (locked bool, err error) {
+	_, locked, err = t.takeLocks(ctx, "", outboxsql.ClaimNone)
 	return locked, err
 }
 
@@ -41,20 +41,20 @@ func (w *worker) lockTable(ctx context.Context, t *table) (locked bool, err erro
 //
 // If PostgreSQL refuses, as after a lock timeout, it rolls the transaction back. It returns false without an error if it has
 // stopped the outbox instead: see stopIfGrantWasDropped.
-func (w *worker) takeLocks(ctx context.Context, t *table, before string, claim outboxsql.Claim) (parts []int32, locked bool, err error) {
+func (t *table) takeLocks(ctx context.Context, before string, claim outboxsql.Claim) (parts []int32, locked bool, err error) {
 	t.lockedAt = time.Time{}
-	layout, parts, err := t.described.TakeLocks(ctx, w.sql, before, claim)
+	layout, parts, err := t.described.TakeLocks(ctx, t.db.Conn, before, claim)
 	if pgerr.Code(err) != "" {
-		if failed := w.rollback(ctx); failed != nil {
+		if failed := t.db.rollback(ctx); failed != nil {
 			return nil, false, errors.Join(err, failed)
 		}
 	}
 
 	if pgerr.Is(err, pgerr.InsufficientPrivilege) {
-		return nil, false, w.stopIfGrantWasDropped(ctx, t, err)
+		return nil, false, t.stopIfGrantWasDropped(ctx, err)
 	}
 	if pgerr.Code(err) != "" && !pgsession.IsLockTimeout(err) { // the locking statement may have failed because the mark has a new type
-		layout, _ = t.described.ReadLayout(ctx, w.sql, "")
+		layout, _ = t.described.ReadLayout(ctx, t.db.Conn, "")
 	}
 	if changed := t.changeTo(layout); changed != nil {
 		return nil, false, changed
@@ -92,7 +92,7 @@ const prepareFinish = outboxsql.UndoSettings + "; SET CONSTRAINTS ALL IMMEDIATE;
 func (w *worker) finishRows(ctx context.Context, t *table, statement string, args ...any) (done pgconn.CommandTag, err error) {
 	var locked error
 	for err == nil {
-		if done, err = w.sql.Exec(ctx, statement, args...); !pgsession.IsLockTimeout(err) {
+		if done, err = w.db.Exec(ctx, statement, args...); !pgsession.IsLockTimeout(err) {
 			break
 		}
 		if locked == nil {
@@ -103,7 +103,7 @@ func (w *worker) finishRows(ctx context.Context, t *table, statement string, arg
 			}
 		}
 		locked = err
-		if _, err = w.sql.Exec(ctx, "ROLLBACK TO finish"); err == nil {
+		if _, err = w.db.Exec(ctx, "ROLLBACK TO finish"); err == nil {
 			err = retry.Sleep(ctx, tick)
 		}
 	}
@@ -112,7 +112,7 @@ func (w *worker) finishRows(ctx context.Context, t *table, statement string, arg
 		return done, fmt.Errorf("%w: another session has locked a pending row: %w", errorpolicy.ErrHeldUp, locked)
 	}
 	if outboxsql.IsRefusal(err) {
-		return done, w.adviseOnRefusal(ctx, t, err)
+		return done, t.adviseOnRefusal(ctx, err)
 	}
 	return done, err
 }
@@ -128,12 +128,12 @@ func (w *worker) mayGiveWay(t *table) bool {
 
 // adviseOnRefusal adds what helps if a constraint or a trigger of the application has refused a mark or a deletion. It first rolls back to the
 // savepoint of prepareFinish, so that the catalog can be read. It never returns nil.
-func (w *worker) adviseOnRefusal(ctx context.Context, t *table, refusal error) error {
-	if _, err := w.sql.Exec(ctx, "ROLLBACK TO finish"); err != nil {
+func (t *table) adviseOnRefusal(ctx context.Context, refusal error) error {
+	if _, err := t.db.Exec(ctx, "ROLLBACK TO finish"); err != nil {
 		return errors.Join(refusal, err)
 	}
 
-	advice := outboxsql.AdviseOnRefusal(ctx, w.sql, t.described.Name, refusal)
+	advice := outboxsql.AdviseOnRefusal(ctx, t.db.Conn, t.described.Name, refusal)
 	err := fmt.Errorf("%s published rows: %w", polled.Finishes(t.described.Marks), refusal)
 	if isRetried := errorpolicy.Fatal(refusal) == nil; isRetried {
 		return fmt.Errorf("%w; %s", err, advice)
