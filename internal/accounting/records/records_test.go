@@ -182,7 +182,7 @@ func TestEmptiedRecordOfVerificationIsNotDamaged(t *testing.T) {
 func TestDamagedRecordOfConsumersIsBegunAnew(t *testing.T) {
 	s := newScene(t, withSlot)
 	s.put(parking.ConsumersKey("app"), "garbage")
-	s.must(records.WriteConsumers[map[string]int](t.Context(), s.Store, nil))
+	s.must(records.WriteConsumers[map[string]int](t.Context(), s.Writer, nil))
 	_, err := records.ReadConsumers[map[string]int](t.Context(), s.Store)
 	s.must(err)
 }

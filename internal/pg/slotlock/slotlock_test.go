@@ -13,7 +13,9 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
+	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -164,11 +166,12 @@ func TestAHolderThatHasLostItsConnectionWritesNothing(t *testing.T) {
 	s.awaitFree(time.Minute)
 
 	_, recordErr := kvrecord.Record[int]{Key: "any"}.Write(t.Context(), lock, nil, 1, kvrecord.Version{})
+	gapErr := records.Of(&source.Source{Config: &config.Config{}}, nil).Under(lock).CloseGap(t.Context(), &records.OpenGap{})
 	phaseErr := pipeline.SavePhase(t.Context(), lock, nil, &publish.Checkpoint{}, pipeline.ModeCopy, nil)
 	_, dropErr := lock.DropSlot(t.Context(), created.ConsistentPoint)
 	_, createErr := slot.CreateSlot(t.Context(), lock, s.source.Slot, true)
 	_, connectErr := slot.ConnectOn(t.Context(), lock, s.source.Slot)
-	for write, err := range map[string]error{"record": recordErr, "phase": phaseErr, "drop": dropErr, "create": createErr, "connect": connectErr} {
+	for write, err := range map[string]error{"record": recordErr, "gap": gapErr, "phase": phaseErr, "drop": dropErr, "create": createErr, "connect": connectErr} {
 		if !errors.Is(err, slotlock.ErrLost) || errorpolicy.Fatal(err) != nil {
 			t.Errorf("%s: got %v", write, err)
 		}
@@ -184,6 +187,15 @@ func TestAHolderThatHasLostItsConnectionWritesNothing(t *testing.T) {
 			t.Errorf("the next holder drops the slot at %s: %t, %v", c.confirmed, dropped, err)
 		}
 	}
+}
+
+func TestOnlyNoneStandsForNoLock(t *testing.T) {
+	if err := slotlock.None.Check(t.Context()); err != nil {
+		t.Errorf("None: %v", err)
+	}
+	defer func() { _ = recover() }()
+	var forgotten *slotlock.Lock
+	t.Errorf("the check of a nil lock returns %v", forgotten.Check(t.Context()))
 }
 
 func TestTheServerLimitsTheSilenceOfAHolder(t *testing.T) {
