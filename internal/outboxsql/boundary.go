@@ -101,35 +101,35 @@ func (t *Table) BoundaryAsOpened() (Boundary, error) {
 // oidOfName selects the OID of the table $1. A cast to regclass would need a privilege on its schema.
 const oidOfName = "SELECT (" + oidOfNamed + ") FROM (SELECT $1::text AS name) AS named"
 
-// Applies reports whether a stored boundary describes the table and the settings of now, a result of NewBoundary.
-func (stored Boundary) Applies(t *Table, now Boundary) bool {
-	hasBounds := stored.Withheld.HasBoundIn(t) && stored.AddedOutbox.HasBoundIn(t) && stored.Unproven.HasBoundIn(t)
-	return stored.Of == now.Of && now.Selection.Within(stored.Selection) && hasBounds
+// Applies reports whether b, a stored boundary, describes the table and the settings of now, a result of NewBoundary.
+func (b Boundary) Applies(t *Table, now Boundary) bool {
+	hasBounds := b.Withheld.HasBoundIn(t) && b.AddedOutbox.HasBoundIn(t) && b.Unproven.HasBoundIn(t)
+	return b.Of == now.Of && now.Selection.Within(b.Selection) && hasBounds
 }
 
 // HasBoundIn reports whether the table still has the column that bounds a set, if one does.
 func (s RowSet) HasBoundIn(t *Table) bool { return s.Column == "" || t.Has(s.Column) }
 
-// Applicable returns a stored boundary if it describes this table with these settings. Otherwise nothing is known about any row.
-func (stored Boundary) Applicable(ctx context.Context, q Querier, t *Table) (Boundary, error) {
-	b, err := NewBoundary(ctx, q, t)
+// Applicable returns b, a stored boundary, if it describes this table with these settings. Otherwise nothing is known about any row.
+func (b Boundary) Applicable(ctx context.Context, q Querier, t *Table) (Boundary, error) {
+	now, err := NewBoundary(ctx, q, t)
 	if err != nil {
-		return unknownLike(b, stored), err
+		return unknownLike(now, b), err
 	}
-	return stored.applicableAs(ctx, q, t, b)
+	return b.applicableAs(ctx, q, t, now)
 }
 
 // ApplicableTo is Applicable for a caller that has surveyed the table.
-func (stored Boundary) ApplicableTo(ctx context.Context, q Querier, t *Table, s Surveyed) (Boundary, error) {
-	return stored.applicableAs(ctx, q, t, Boundary{Of: Identity{s.Database, s.Table, t.IDName()}, Selection: t.Selection()})
+func (b Boundary) ApplicableTo(ctx context.Context, q Querier, t *Table, s Surveyed) (Boundary, error) {
+	return b.applicableAs(ctx, q, t, Boundary{Of: Identity{s.Database, s.Table, t.IDName()}, Selection: t.Selection()})
 }
 
 // applicableAs is Applicable with the result of NewBoundary.
-func (stored Boundary) applicableAs(ctx context.Context, q Querier, t *Table, b Boundary) (Boundary, error) {
-	if stored.Applies(t, b) {
-		return withRewrite(ctx, q, t.Name, stored)
+func (b Boundary) applicableAs(ctx context.Context, q Querier, t *Table, now Boundary) (Boundary, error) {
+	if b.Applies(t, now) {
+		return withRewrite(ctx, q, t.Name, b)
 	}
-	return unknownLike(b, stored), nil
+	return unknownLike(now, b), nil
 }
 
 // unknownLike returns a new boundary by which every row is unproven, with the missing rows of the stored one.

@@ -142,7 +142,7 @@ func NotOfType(err error) bool {
 const firstUserOID = 16384
 
 // HasCustomMarkType reports whether the type of the mark is not built in, as with an enum.
-func (t *Table) HasCustomMarkType() bool { return t.TypeOf(t.MarkColumn()) >= firstUserOID }
+func (t *Table) HasCustomMarkType() bool { return t.types().isCustom(t.MarkColumn()) }
 
 // Ours returns the condition of outboxes[].only. Like the other conditions it may be NULL: negate it with IS NOT TRUE.
 func (t *Table) Ours() string {

@@ -185,6 +185,15 @@ func Rows(ctx context.Context, tx Querier, sql string, args []any, each func(dec
 	return rows.Err()
 }
 
+// firstValues returns the first column of each row of a query, as text. After an error, it returns those that it has read.
+func firstValues(ctx context.Context, tx pgx.Tx, sql string) (values []string, err error) {
+	err = Rows(ctx, tx, sql, nil, func(row decoder.Tuple) error {
+		values = append(values, string(row[0].Data))
+		return nil
+	})
+	return values, err
+}
+
 // connOf returns the connection of a Querier, or nil if it has none of its own.
 func connOf(q Querier) *pgx.Conn {
 	if tx, ok := q.(pgx.Tx); ok {

@@ -120,16 +120,11 @@ func OldRows(ctx context.Context, q Querier) (s RowSet, err error) {
 // ReadRowSet describes the rows that meet a condition, with at most this many ids. tx must have the settings AsReplicated. If all rows can be
 // listed, the set is exact, and its XID is 0. Otherwise it may include other rows too.
 func ReadRowSet(ctx context.Context, tx pgx.Tx, t *Table, where string, most int) (RowSet, error) {
-	var few RowSet
-	complete := true
 	sql := fmt.Sprint("SELECT left(", t.ID(), "::text, ", longestID+1, ")", t.From(), " WHERE ", And(where, t.ID()+" IS NOT NULL"), " LIMIT ", most+1)
-	err := Rows(ctx, tx, sql, nil, func(row decoder.Tuple) error {
-		few.IDs = append(few.IDs, string(row[0].Data))
-		complete = complete && len(few.IDs) <= most && len(row[0].Data) <= longestID
-		return nil
-	})
+	few, err := firstValues(ctx, tx, sql)
+	complete := len(few) <= most && !slices.ContainsFunc(few, func(id string) bool { return len(id) > longestID })
 	if err != nil || complete {
-		return few, err
+		return RowSet{IDs: few}, err
 	}
 
 	// The rows cannot all be listed. Describe them by a bound, and list only those that it may miss.

@@ -26,17 +26,13 @@ func SamplePending(ctx context.Context, tx pgx.Tx, t *Table, most int) (ids []st
 			return ids, true, err
 		}
 		share := max(1, most/len(parts))
-		read := 0
 		query := fmt.Sprint("SELECT ", t.ID(), t.From(), " WHERE ", And(within, t.Unpublished(), t.ID()+" IS NOT NULL"), " LIMIT ", share)
-		err = Rows(ctx, tx, query, nil, func(row decoder.Tuple) error {
-			read++
-			ids = append(ids, string(row[0].Data))
-			return nil
-		})
+		read, err := firstValues(ctx, tx, query)
+		ids = append(ids, read...)
 		if err != nil {
 			return ids, true, err
 		}
-		more = more || read == share
+		more = more || len(read) == share
 	}
 	return ids, more, nil
 }

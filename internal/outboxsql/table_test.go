@@ -189,7 +189,7 @@ func checkBothWaysToIndex(s scene) {
 	s.wantPollingIndex("DO $x$" + s.IndexBlock() + "$x$")
 }
 
-// wantPollingIndex checks that a statement creates an index which Access finds, and which spares polling a sort. It undoes the statement.
+// wantPollingIndex checks that a statement creates an index which ReadAccess finds, and which spares polling a sort. It undoes the statement.
 func (s scene) wantPollingIndex(create string) {
 	s.t.Helper()
 	s.exec("SAVEPOINT s; SET LOCAL enable_sort = off; " + create)

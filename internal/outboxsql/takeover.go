@@ -115,14 +115,10 @@ func ReadTakeover(ctx context.Context, tx pgx.Tx, t *Table, began Beginning) (Ta
 }
 
 // readIDs returns the ids of some rows that meet a condition. It leaves out long ones.
-func readIDs(ctx context.Context, tx pgx.Tx, t *Table, where string, most int) (ids []string, err error) {
+func readIDs(ctx context.Context, tx pgx.Tx, t *Table, where string, most int) ([]string, error) {
 	id := t.ID() + "::text"
 	sql := "SELECT " + id + t.From() + " WHERE " + And(where, "octet_length("+id+") <= "+strconv.Itoa(longestID)) + " LIMIT " + strconv.Itoa(most)
-	err = Rows(ctx, tx, sql, nil, func(row decoder.Tuple) error {
-		ids = append(ids, string(row[0].Data))
-		return nil
-	})
-	return ids, err
+	return firstValues(ctx, tx, sql)
 }
 
 // upTo returns the condition for the rows that exceed none of the values in k.UpTo. A NULL exceeds nothing.
@@ -183,15 +179,15 @@ func (k Takeover) Condition(t *Table) string {
 	return before
 }
 
-// Has reports whether t shows that the rows with an id were done before. It does not if t cannot tell them from later rows: no column
-// bounds them, or more rows were pending between them than t lists. It only looks for one of our rows with the id that t does not describe, so it
+// Has reports whether k shows that the rows with an id were done before. It does not if k cannot tell them from later rows: no column
+// bounds them, or more rows were pending between them than k lists. It only looks for one of our rows with the id that k does not describe, so it
 // is also true if there is no row with the id.
-func (t Takeover) Has(ctx context.Context, conn *pgx.Conn, s Spec, id []byte) (bool, error) {
-	if len(t.UpTo) == 0 || len(t.Pending) >= maxPending {
+func (k Takeover) Has(ctx context.Context, conn *pgx.Conn, s Spec, id []byte) (bool, error) {
+	if len(k.UpTo) == 0 || len(k.Pending) >= maxPending {
 		return false, nil
 	}
-	later, err := readOne(ctx, conn, s, "", []any{string(id)}, func(table *Table) string {
-		return " WHERE " + And(table.IDIs("$1"), table.Ours(), "("+t.Condition(table)+") IS NOT TRUE")
+	later, err := readOne(ctx, conn, s, "", []any{string(id)}, func(t *Table) string {
+		return " WHERE " + And(t.IDIs("$1"), t.Ours(), "("+k.Condition(t)+") IS NOT TRUE")
 	})
 	return err == nil && later.Values == nil, err
 }
