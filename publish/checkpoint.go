@@ -12,6 +12,9 @@ import (
 
 // Checkpoint records how far the rows of one source are stored. It is saved before its LSN is confirmed to PostgreSQL, so the slot
 // is never ahead of it.
+//
+// Five fields are JSON whose types this package cannot import. It stores their bytes as they are. Read them only with history.CatalogOf,
+// history.LedgerOf, history.HorizonOf, owner.ServerOf and the pipeline's passedEndsOf.
 type Checkpoint struct {
 	Source   string
 	Identity Identity
@@ -23,7 +26,7 @@ type Checkpoint struct {
 	Confirmable decoder.LSN
 	// Streams holds each stream's mark. Rows after Position are stored after it.
 	Streams map[string]Mark
-	// Passed records how far beyond its mark each stream holds no row after Position, as JSON that is opaque to this package. It is nil
+	// Passed records how far beyond its mark each stream holds no row after Position. It is nil
 	// if that is not known.
 	Passed json.RawMessage
 	// Subjects holds the subjects under which each stream stored the bridge's messages when this was written.
@@ -45,16 +48,16 @@ type Checkpoint struct {
 	// AcceptedAt is when an operator last accepted such a state. It is zero if that never happened.
 	AcceptedAt time.Time
 	Parked     Parked
-	// Catalog is the last verified state of tables and publication, as JSON that is opaque to this package. It is nil if nothing
+	// Catalog is the last verified state of tables and publication. It is nil if nothing
 	// was verified yet.
 	Catalog json.RawMessage
-	// Tables is the state of published tables, as JSON that is opaque to this package. Unless it is nil, programs that do not know tables
+	// Tables is the state of published tables. Unless it is nil, programs that do not know tables
 	// refuse the checkpoint, because they would confirm changes that they have not read.
 	Tables json.RawMessage
-	// Horizon records which transactions are known to be published, as JSON that is opaque to this package. It is nil if that is not
+	// Horizon records which transactions are known to be published. It is nil if that is not
 	// known.
 	Horizon json.RawMessage
-	// Server names the running server from which the source is published, as JSON that is opaque to this package. It is nil if that is not
+	// Server names the running server from which the source is published. It is nil if that is not
 	// known.
 	Server    json.RawMessage
 	WrittenAt time.Time

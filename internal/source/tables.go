@@ -8,7 +8,9 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/tables/catalog"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
@@ -123,9 +125,9 @@ func (s *Source) Prepare(ctx context.Context, sql *pgx.Conn, t *config.Table) (*
 // DescribeTablesOf is DescribeTables with the geometry columns that the tables have had according to a checkpoint, which may be nil. A
 // column that was added since is published only if the configuration names it.
 func (s *Source) DescribeTablesOf(ctx context.Context, q outboxsql.Querier, cp *publish.Checkpoint) error {
-	var ledger changes.Ledger
-	if cp != nil {
-		ledger, _ = changes.DecodeLedger(cp.Tables) // a start reports a ledger that cannot be read
+	ledger, err := history.LedgerOf(cp)
+	if err != nil && len(s.Tables) > 0 {
+		return errorpolicy.FromNATS(err)
 	}
 	for _, o := range s.Tables {
 		o.geometry = ledger.Tables[o.Changes.Table].Signature.Geometry

@@ -3,6 +3,7 @@ package records
 import (
 	"context"
 
+	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
 )
 
@@ -10,8 +11,8 @@ import (
 // empty before the first start.
 func (s Store) ReadLedger(ctx context.Context) (changes.Ledger, error) {
 	cp, err := s.conn.ReadCheckpoint(ctx, s.sourceName())
-	if err != nil || cp == nil {
+	if err != nil {
 		return changes.Ledger{}, err
 	}
-	return changes.DecodeLedger(cp.Tables)
+	return history.LedgerOf(cp)
 }

@@ -2,7 +2,6 @@ package unsent
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -11,6 +10,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
+	"github.com/tidegate-cdc/tidegate/internal/compare/history"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
@@ -46,11 +47,10 @@ type Recorder struct {
 	metLock bool
 }
 
-// Added reports for each outbox whether it was added to the configuration since a checkpoint, so that the slot has not published it. The
-// result is nil if there is no checkpoint, or if its list of tables cannot be read.
-func Added(src *source.Source, cp *publish.Checkpoint) map[*source.Outbox]bool {
-	var known slot.Catalog
-	if cp == nil || json.Unmarshal(cp.Catalog, &known) != nil {
+// Added reports for each outbox whether the catalog of a checkpoint lacks it, so that the slot has not published it. The result is nil if
+// known is nil.
+func Added(src *source.Source, known *slot.Catalog) map[*source.Outbox]bool {
+	if known == nil {
 		return nil
 	}
 	names := known.Names()
@@ -68,9 +68,13 @@ func Added(src *source.Source, cp *publish.Checkpoint) map[*source.Outbox]bool {
 // A caller that resumes a slot must already hold it. Until then, an instance with other settings may pass over rows that the new boundary
 // would count as sent. described must have been read after the slot was created or acquired.
 func (r *Recorder) RecordBoundaries(ctx context.Context, lock *slotlock.Lock, described source.Described) (err error) {
-	r.recordLeaving(ctx, lock)
+	known, err := history.CatalogOf(r.Checkpoint)
+	if err != nil {
+		return errorpolicy.FromNATS(err)
+	}
+	r.recordLeaving(ctx, lock, known)
 	r.recorded = map[*source.Outbox]outboxsql.Selection{}
-	added := Added(r.Source, r.Checkpoint)
+	added := Added(r.Source, known)
 	for _, o := range r.Source.Kept() {
 		t := described.Fitting(o)
 		if t == nil {

@@ -2,7 +2,6 @@ package unsent
 
 import (
 	"context"
-	"encoding/json"
 	"slices"
 
 	"github.com/tidegate-cdc/tidegate/internal/accounting/earlier"
@@ -16,9 +15,8 @@ import (
 
 // recordLeaving records how far the slot has published the outboxes that the configuration no longer lists. Without that record, more of
 // their rows count as unsent when they return.
-func (r *Recorder) recordLeaving(ctx context.Context, lock *slotlock.Lock) {
-	var known slot.Catalog
-	if r.Checkpoint == nil || json.Unmarshal(r.Checkpoint.Catalog, &known) != nil {
+func (r *Recorder) recordLeaving(ctx context.Context, lock *slotlock.Lock, known *slot.Catalog) {
+	if known == nil {
 		return
 	}
 	left := outboxsql.Moment{XID: history.HorizonOf(r.Checkpoint).XID, At: r.Checkpoint.CommittedAt}

@@ -2,7 +2,6 @@ package fitness
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"strings"
 	"sync"
@@ -10,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -23,12 +23,9 @@ import (
 
 // checkSamePublication refuses another publication than the checkpoint's, because a takeover would end with drift.
 func checkSamePublication(src *source.Source, cp *publish.Checkpoint) error {
-	if cp.Catalog == nil {
-		return nil
-	}
-	var saved slot.Catalog
-	if err := json.Unmarshal(cp.Catalog, &saved); err != nil {
-		return errorpolicy.FromNATS(&publish.CheckpointError{Source: cp.Source, Err: err})
+	saved, err := history.CatalogOf(cp)
+	if saved == nil {
+		return errorpolicy.FromNATS(err)
 	}
 	baseline := saved.Only(src.Slot.Tables)
 	if baseline == nil || baseline.Publication() == src.Slot.Publication {
@@ -61,11 +58,9 @@ func checkOutboxes(ctx context.Context, src *source.Source, faults map[*source.O
 // readUnfitForActive returns the outboxes whose fault, if they have one, the active bridge has too: it has the same mapping, or it parks the rows.
 func readUnfitForActive(ctx context.Context, src *source.Source, conn *publish.Conn, cp *publish.Checkpoint) map[*source.Outbox]bool {
 	mappings := map[string]bool{}
-	var active owner.Server
-	if json.Unmarshal(cp.Server, &active) == nil {
-		for mapping := range strings.FieldsSeq(active.Mappings) {
-			mappings[mapping] = true
-		}
+	active, _ := owner.ServerOf(cp)
+	for mapping := range strings.FieldsSeq(active.Mappings) {
+		mappings[mapping] = true
 	}
 
 	waiting := sync.OnceValue(func() map[string]bool {
@@ -92,7 +87,7 @@ func checkTables(ctx context.Context, src *source.Source, sql *pgx.Conn, cp *pub
 	if err := src.DescribeTablesOf(ctx, sql, cp); err != nil {
 		return nil, err
 	}
-	ledger, err := changes.DecodeLedger(cp.Tables)
+	ledger, err := history.LedgerOf(cp)
 	if err != nil {
 		return nil, err
 	}

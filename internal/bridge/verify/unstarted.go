@@ -6,7 +6,9 @@ import (
 	"fmt"
 
 	"github.com/tidegate-cdc/tidegate/internal/accounting/unsent"
+	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -22,7 +24,11 @@ var errUnstarted = errors.New("no first start has recorded")
 // Otherwise a start that ends between the two readings would go unnoticed.
 func (v *verifying) unstarted(ctx context.Context, cp *publish.Checkpoint) (map[string]bool, error) {
 	tables := map[string]bool{}
-	added := unsent.Added(v.Source, cp)
+	known, err := history.CatalogOf(cp)
+	if err != nil && !v.Source.Polls() {
+		return nil, errorpolicy.FromNATS(err)
+	}
+	added := unsent.Added(v.Source, known)
 	for _, o := range v.Source.Kept() {
 		if !v.Source.Polls() {
 			tables[o.Table.Name] = cp == nil || added[o]

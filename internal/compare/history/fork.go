@@ -3,7 +3,6 @@ package history
 import (
 	"context"
 	"encoding/binary"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -32,14 +31,13 @@ func CoveredBefore(cp *publish.Checkpoint) time.Time {
 // FindFork sets Fork if the slot holds a transaction that is younger than the checkpoint that covers it. That is the only sign of data
 // files that were restored with their slot and timeline, once the new WAL has outgrown the lost one. The slot must be free, and does not advance.
 // It reads nothing if the slot has passed the checkpoint, or if Lacks shows the divergence already.
-func (s *Server) FindFork(ctx context.Context, sql *pgx.Conn, c slot.Config, cp *publish.Checkpoint) error {
+// tablesPublication is that of the checkpoint's ledger.
+func (s *Server) FindFork(ctx context.Context, sql *pgx.Conn, c slot.Config, cp *publish.Checkpoint, tablesPublication string) error {
 	if cp.Position.IsZero() || cp.Position.Commit < s.Confirmed || s.Lacks(cp.Position) != "" {
 		return nil
 	}
 	// From PostgreSQL 15 on, the slot leaves out transactions that no publication has a change of. A bridge stops at any that it is sent.
-	var tables struct{ Publication string }
-	_ = json.Unmarshal(cp.Tables, &tables) // a source without tables has none
-	for _, others := range [][]string{{tables.Publication, c.Features}, {tables.Publication}, {c.Features}} {
+	for _, others := range [][]string{{tablesPublication, c.Features}, {tablesPublication}, {c.Features}} {
 		if slices.Contains(others, "") {
 			continue
 		}

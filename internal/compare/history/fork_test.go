@@ -34,8 +34,8 @@ func TestAForkBeginsAfterTheLastTransactionThatIsOlderThanTheCheckpoint(t *testi
 
 	fork := func(covers, writtenAfter int) decoder.LSN {
 		s := &Server{Timeline: 1, Confirmed: ends[0], WALEnd: ends[4] + 1}
-		cp := &publish.Checkpoint{Position: pos(1, ends[covers]-1), WrittenAt: times[writtenAfter].Add(-time.Second), Tables: []byte(`{"publication":"tables"}`)}
-		must(t, s.FindFork(t.Context(), conn, slot.Config{Slot: "fork", Publication: "outboxes"}, cp))
+		cp := &publish.Checkpoint{Position: pos(1, ends[covers]-1), WrittenAt: times[writtenAfter].Add(-time.Second)}
+		must(t, s.FindFork(t.Context(), conn, slot.Config{Slot: "fork", Publication: "outboxes"}, cp, "tables"))
 		return s.Fork
 	}
 	if got := fork(2, 2); got != 0 {
@@ -49,7 +49,7 @@ func TestAForkBeginsAfterTheLastTransactionThatIsOlderThanTheCheckpoint(t *testi
 	promoted := &Server{Timeline: 2, Confirmed: ends[0], WALEnd: ends[4] + 1, History: timelines}
 	promoted.Identity.DatabaseOID = 1
 	cp := &publish.Checkpoint{Identity: promoted.Identity, Position: pos(1, ends[4]-1), WrittenAt: times[0].Add(-time.Second)}
-	must(t, promoted.FindFork(t.Context(), conn, slot.Config{Slot: "fork", Publication: "outboxes"}, cp))
+	must(t, promoted.FindFork(t.Context(), conn, slot.Config{Slot: "fork", Publication: "outboxes"}, cp, "tables"))
 	if next := Rebase("app", cp, promoted, nil, nil, nil, times[4]).Next; promoted.Fork != ends[0] || next.Position.Commit >= ends[0] {
 		t.Errorf("after a failover, the fork is at %s, and the bridge resumes after %s; the slot is at %s", promoted.Fork, next.Position, ends[0])
 	}

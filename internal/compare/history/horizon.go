@@ -17,7 +17,7 @@ type Horizon struct {
 	Timeline uint32      `json:"timeline"`
 }
 
-// HorizonOf returns the horizon in a checkpoint, or the unknown one.
+// HorizonOf returns the horizon in a checkpoint. One that is absent or cannot be read is unknown, and vouches for no transaction.
 func HorizonOf(cp *publish.Checkpoint) (h Horizon) {
 	if json.Unmarshal(cp.Horizon, &h) != nil {
 		return Horizon{}

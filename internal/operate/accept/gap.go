@@ -7,7 +7,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/accounting/earlier"
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/accounting/unsent"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/drift"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
@@ -26,8 +25,9 @@ func gapAfter(cp *publish.Checkpoint, srv *history.Server, drifted bool) *missin
 	switch {
 	case drifted:
 		gap.Why = missing.Altered
-		if good := drift.LastGood(cp); !good.IsZero() && good.Before(gap.Since) { // other outboxes were published for a moment longer
-			gap.Since = good
+		// The catalog can be read, because the drift was found by comparing with it.
+		if good, _ := history.CatalogOf(cp); good != nil && good.At.Before(gap.Since) { // other outboxes were published for a moment longer
+			gap.Since = good.At
 		}
 	case cp.Phase != "": // the next copy or replay reads the tables
 		return nil
@@ -127,7 +127,8 @@ func (a *Acceptance) addLoss(stream string, loss missing.Loss) {
 // findDoubted returns the outboxes whose unpublished rows a gap may miss, because it can only estimate them. cp may be nil.
 // Naming too many is safe: it only makes tidegate maintain keep their rows. See recordDoubts.
 func (a *Acceptance) findDoubted(cp *publish.Checkpoint, srv *history.Server) []*source.Outbox {
-	if cp == nil || srv.Horizon(cp).XID == 0 {
+	known, err := history.CatalogOf(cp)
+	if err != nil || cp == nil || srv.Horizon(cp).XID == 0 {
 		return a.source.Kept()
 	}
 
@@ -135,6 +136,6 @@ func (a *Acceptance) findDoubted(cp *publish.Checkpoint, srv *history.Server) []
 	if mayBeRestored {
 		return a.source.Kept()
 	}
-	added := unsent.Added(a.source, cp)
+	added := unsent.Added(a.source, known)
 	return slices.DeleteFunc(a.source.Kept(), func(o *source.Outbox) bool { return !added[o] })
 }

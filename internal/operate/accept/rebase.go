@@ -77,12 +77,16 @@ func (a *Acceptance) findFork(ctx context.Context, cp *publish.Checkpoint, srv *
 	if a.NoSlot != nil || !history.Relate(cp, srv).OfSlot() {
 		return nil
 	}
+	ledger, err := history.LedgerOf(cp)
+	if err != nil {
+		return errorpolicy.FromNATS(err)
+	}
 	sql, err := a.source.ConnectSQL(ctx, "setup")
 	if err != nil {
 		return err
 	}
 	defer source.CloseSQL(ctx, sql)
-	return srv.FindFork(ctx, sql, a.source.Slot, cp)
+	return srv.FindFork(ctx, sql, a.source.Slot, cp, ledger.Publication)
 }
 
 // plan compares the streams and the publication with the checkpoint, which may be nil. It sets the Plan, and what a recovery has to look for.

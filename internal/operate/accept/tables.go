@@ -13,7 +13,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/tables/catalog"
-	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
 	"github.com/tidegate-cdc/tidegate/internal/text/units"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
@@ -21,13 +20,12 @@ import (
 
 // rebaseTables carries the tables over to the new checkpoint. After a loss, all are copied. cp is nil if no checkpoint is of this database.
 // Any finding so far counts as a loss. a.Plan must be set.
-func (a *Acceptance) rebaseTables(ctx context.Context, cp *publish.Checkpoint, srv *history.Server) (err error) {
-	var ledger changes.Ledger
-	if cp != nil {
-		if ledger, err = changes.DecodeLedger(cp.Tables); err != nil {
-			return &publish.CheckpointError{Source: cp.Source, Err: err}
-		}
-	} else if len(a.source.Tables) > 0 {
+func (a *Acceptance) rebaseTables(ctx context.Context, cp *publish.Checkpoint, srv *history.Server) error {
+	ledger, err := history.LedgerOf(cp)
+	if err != nil {
+		return err
+	}
+	if cp == nil && len(a.source.Tables) > 0 {
 		ledger.Renumbered = srv.WALEnd // their ranges are lost
 	}
 

@@ -2,7 +2,6 @@ package maintain
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -208,9 +207,12 @@ func (m *Maintainer) readCheckpoint(ctx context.Context, conn *publish.Conn, srv
 // findObstacles returns, by table, why the rows of an outbox are still needed for a comparison. It fails if the bridge does not publish every outbox:
 // it then has another configuration, which may also differ for the others.
 func (m *Maintainer) findObstacles(cp *publish.Checkpoint) (map[string]error, error) {
-	var verified slot.Catalog // the tables whose rows the bridge has received
-	if err := json.Unmarshal(cp.Catalog, &verified); err != nil {
+	verified, err := history.CatalogOf(cp) // the tables whose rows the bridge has received
+	if err != nil {
 		return nil, m.unproven("it names no tables: "+err.Error(), "start the bridge: tidegate run")
+	}
+	if verified == nil {
+		return nil, m.unproven("it names no tables", "start the bridge: tidegate run")
 	}
 	published := verified.Names()
 

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/retry"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
@@ -109,10 +110,10 @@ func (r *Request) follow(ctx context.Context, id string) (changes.Run, error) {
 // readLedger returns the state of the published tables. It is empty if there is no checkpoint.
 func (r *Request) readLedger(ctx context.Context) (changes.Ledger, error) {
 	cp, err := r.Conn.ReadCheckpoint(ctx, r.Source)
-	if err != nil || cp == nil {
+	if err != nil {
 		return changes.Ledger{}, err
 	}
-	return changes.DecodeLedger(cp.Tables)
+	return history.LedgerOf(cp)
 }
 
 func (r *Request) failed(why, hint string) error {

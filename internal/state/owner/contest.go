@@ -2,7 +2,6 @@ package owner
 
 import (
 	"context"
-	"encoding/json"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
@@ -48,13 +47,11 @@ func (g *Guard) LastContest(ctx context.Context, conn *publish.Conn) (Contest, e
 // IsCopy reports whether a server is the rival of this contest, and still has no right to the source of a checkpoint. Otherwise a
 // waiting copy would take over at the owner's next restart. A server with a later timeline is a promoted standby.
 func (c *Contest) IsCopy(here *Server, cp *publish.Checkpoint) bool {
-	var owner Server
-	if cp == nil || json.Unmarshal(cp.Server, &owner) != nil {
-		return false
-	}
+	owner, _ := ServerOf(cp)
+	ownerIsKnown := !owner.Started.IsZero() // otherwise the rival may have become the owner
 	wasRefused := c.Rival.Is(here)
 	wasPromoted := here.Timeline > owner.Timeline
-	return wasRefused && !owner.Is(here) && !wasPromoted
+	return ownerIsKnown && wasRefused && !owner.Is(here) && !wasPromoted
 }
 
 // ContestPrefix returns the prefix of the logical message with which a source tells the reader of a slot that it was refused. They need not

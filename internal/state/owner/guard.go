@@ -2,7 +2,6 @@ package owner
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -156,13 +155,11 @@ func (g *Guard) read(ctx context.Context, conn *publish.Conn) (*claim, error) {
 		}
 		return &c, nil
 	}
-	c := &claim{}
 	cp, err := ReadCheckpoint(ctx, conn, g.Source)
-	if cp == nil || json.Unmarshal(cp.Server, &c.Server) != nil {
-		return nil, err
+	if server, named := ServerOf(cp); named {
+		return &claim{server, cp.WrittenAt}, nil
 	}
-	c.At = cp.WrittenAt
-	return c, nil
+	return nil, err
 }
 
 // Due reports whether the caller is to call Renew now, given that it asks again after the time next.

@@ -88,6 +88,7 @@ func TestWhichServerIsACopy(t *testing.T) {
 		{"a rival that owns the source by now is none", rival, ownedBy(rival), false},
 		{"a checkpoint without a server proves nothing", rival, &publish.Checkpoint{}, false},
 		{"a missing checkpoint proves nothing", rival, nil, false},
+		{"a damaged name proves nothing", rival, &publish.Checkpoint{Server: []byte(`[]`)}, false},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			if got := contest.IsCopy(&tc.here, tc.checkpoint); got != tc.want {
@@ -104,5 +105,12 @@ func TestACopyOfTheDatabaseOnTheSameServerIsARival(t *testing.T) {
 	g.Saw(&copied)
 	if g.mayReplace(&claim{original, time.Now()}) || !copied.Differs(&publish.Checkpoint{Server: original.Encode()}) {
 		t.Error("the copy is taken for the original")
+	}
+}
+
+func TestADamagedNameIsNotTakenForThisServer(t *testing.T) {
+	here := startedAt(1)
+	if !here.Differs(&publish.Checkpoint{Server: []byte(`[]`)}) || here.Differs(&publish.Checkpoint{}) {
+		t.Error("a damaged name is confused with an absent one")
 	}
 }

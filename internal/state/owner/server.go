@@ -62,10 +62,22 @@ func (s *Server) Succeeds(former *Server) bool {
 // Is reports whether both are the same database of the same running server.
 func (s *Server) Is(o *Server) bool { return s.Started.Equal(o.Started) && s.OID == o.OID }
 
-// Differs reports whether a checkpoint names another server than s. A checkpoint of an earlier release names none.
+// ServerOf returns the server that a checkpoint names, and whether it names one. That of an earlier release does not, and cp may be nil.
+// A name that cannot be read counts as another server than any that runs, as after a restart of PostgreSQL. It is returned as zero.
+func ServerOf(cp *publish.Checkpoint) (s Server, named bool) {
+	if cp == nil || cp.Server == nil {
+		return Server{}, false
+	}
+	if json.Unmarshal(cp.Server, &s) != nil {
+		return Server{}, true
+	}
+	return s, true
+}
+
+// Differs reports whether a checkpoint names another server than s.
 func (s *Server) Differs(cp *publish.Checkpoint) bool {
-	var named Server
-	return json.Unmarshal(cp.Server, &named) == nil && !named.Is(s)
+	other, named := ServerOf(cp)
+	return named && !other.Is(s)
 }
 
 func (s *Server) String() string {

@@ -69,12 +69,9 @@ func (m *Monitor) persistDrift(now *slot.Catalog) {
 // loadBaseline uses the checkpoint's catalog as the baseline, unless this process has made a later check. Tables that are no
 // longer configured are left out.
 func (m *Monitor) loadBaseline(cp *publish.Checkpoint) error {
-	if cp == nil || cp.Catalog == nil {
-		return nil
-	}
-	var saved slot.Catalog
-	if err := json.Unmarshal(cp.Catalog, &saved); err != nil {
-		return errorpolicy.FromNATS(&publish.CheckpointError{Source: cp.Source, Err: err})
+	saved, err := history.CatalogOf(cp)
+	if saved == nil {
+		return errorpolicy.FromNATS(err)
 	}
 	if baseline := saved.Only(m.source.Slot.Tables); baseline != nil && baseline.At.After(m.lastGood.At) {
 		m.baseline = baseline
@@ -101,13 +98,6 @@ func (m *Monitor) CheckSince(ctx context.Context, cp *publish.Checkpoint) (*hist
 		return nil, nil, err
 	}
 	return m.checkTwice(ctx, sql)
-}
-
-// LastGood returns when the last check began that found no change, as far as the checkpoint shows. It is zero if there was none.
-func LastGood(cp *publish.Checkpoint) time.Time {
-	var saved slot.Catalog
-	_ = json.Unmarshal(cp.Catalog, &saved) // CheckSince reports a catalog that cannot be read
-	return saved.At
 }
 
 func fixFirst(err error) error {

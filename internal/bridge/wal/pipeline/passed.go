@@ -19,7 +19,7 @@ type passedEnds struct {
 	AcceptedAt time.Time `json:"accepted_at,omitzero"`
 }
 
-// passedEndsOf returns the passed ends of a checkpoint, or none if they no longer hold.
+// passedEndsOf returns the passed ends of a checkpoint, or none if they no longer hold or cannot be read. More is read then.
 func passedEndsOf(cp *publish.Checkpoint) map[string]streamcheck.End {
 	var p passedEnds
 	if err := json.Unmarshal(cp.Passed, &p); err != nil {

@@ -2,7 +2,6 @@ package start
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
@@ -11,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
+	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
@@ -18,7 +18,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
 	"github.com/tidegate-cdc/tidegate/internal/text/units"
 	"github.com/tidegate-cdc/tidegate/publish"
-	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 // isFirst reports whether nothing was published from a slot yet.
@@ -29,10 +28,12 @@ func isFirst(mode pipeline.StartMode) bool {
 // checkOutboxesKept returns an error if tables have displaced the default outbox of a source that has published it. Its rows would be
 // confirmed without being published.
 func (s *Starter) checkOutboxesKept(cp *publish.Checkpoint) error {
-	var known slot.Catalog
-	listed := cp != nil && json.Unmarshal(cp.Catalog, &known) == nil && len(known.Names()) > 0
-	if s.config.Outboxes != nil || !listed {
+	if s.config.Outboxes != nil {
 		return nil
+	}
+	known, err := history.CatalogOf(cp)
+	if known == nil || len(known.Names()) == 0 {
+		return errorpolicy.FromNATS(err)
 	}
 	return &exitcode.Error{
 		Code: exitcode.Usage, Err: fmt.Errorf("start source: it has published %s, and the configuration has only tables", strings.Join(known.Names(), ", ")),
@@ -87,8 +88,8 @@ func (s *Starter) planTables(ctx context.Context, sql *pgx.Conn, o *pipeline.Opt
 	switch o.Mode {
 	case pipeline.ModeResume:
 		p.Saved = cp.Tables
-		if p.Ledger, err = changes.DecodeLedger(cp.Tables); err != nil {
-			return errorpolicy.FromNATS(&publish.CheckpointError{Source: cp.Source, Err: err})
+		if p.Ledger, err = history.LedgerOf(cp); err != nil {
+			return errorpolicy.FromNATS(err)
 		}
 		if sql.PgConn().ParameterStatus("server_encoding") == "SQL_ASCII" {
 			p.Ledger.RepeatDamagedCopies()
