@@ -38,9 +38,9 @@ var readsText = map[string][]string{
 	},
 	"a command, a key or another name that is public or stored": {
 		"cmd/tidegate/migrate.go printMigrations", "cmd/tidegate/waitlimit.go limitWaits",
-		"cmd/tidegate/status_text.go declarations", "internal/condition/reports.go IsFull",
+		"cmd/tidegate/status_text.go declarations",
 		"internal/config/show.go shown", "internal/operate/maintain/attached.go requireSent", "internal/condition/finding.go Next",
-		"internal/condition/steps.go isFailedWrite", "internal/process/health/metrics.go label", "internal/state/parking/content.go Incomplete",
+		"internal/process/health/metrics.go label", "internal/state/parking/content.go Incomplete",
 		"internal/text/screen/advice.go", "internal/text/screen/screen.go continuesCommand",
 	},
 	"the advice of a gap, which is pinned with its record": {"internal/condition/reports.go restriction"},
@@ -93,11 +93,11 @@ func TestDecisionsByWordingAreFound(t *testing.T) {
 		`slices.Contains(list, r.Message)`:              1,
 		`func() { switch x { case "a", "no row": } }`:   1,
 		`func() { const a = "no row"; _ = x == a }`:     1,
-		`x == typed`:                                   0,
-		`f.Why == ""`:                                  0,
-		`strings.Cut(x, ".")`:                          0,
-		`strings.ReplaceAll(x, "_", "no row")`:         0,
-		`strings.HasPrefix(p.Why, pinned.CommitWaits)`: 0,
+		`x == typed`:                           0,
+		`f.Why == ""`:                          0,
+		`strings.Cut(x, ".")`:                  0,
+		`strings.ReplaceAll(x, "_", "no row")`: 0,
+		`strings.HasPrefix(p.Why, pinned.CheckMessage)`: 0,
 	} {
 		f := &file{name: "p", set: token.NewFileSet()}
 		var err error

@@ -109,7 +109,7 @@ func problem(p health.Problem) Finding {
 }
 
 // IsFull reports whether the cause of a problem is that NATS has no room.
-func IsFull(p health.Problem) bool { return strings.Contains(p.Why, publish.ReasonStreamFull) }
+func IsFull(p health.Problem) bool { return p.Cause == publish.ReasonStreamFull }
 
 // restriction returns the finding for what needs attention although the bridge publishes.
 func restriction(p health.Problem) Finding {

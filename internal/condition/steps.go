@@ -4,11 +4,9 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
-	"github.com/tidegate-cdc/tidegate/internal/text/pinned"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -98,10 +96,10 @@ func stepForRetainedWAL(r *slotmonitor.Report, all []Finding) string {
 	return "check the free space on the disk of PostgreSQL. If there is enough, raise " + r.LimitFrom + " so that the bridge has time to catch up"
 }
 
-// isFailedWrite reports whether a problem is a record that could not be written to NATS.
+// isFailedWrite reports whether a problem is a record that could not be written to NATS, or a session that NATS has left without an answer.
 func isFailedWrite(p health.Problem) bool {
-	if p.What == health.ProblemSession {
-		return strings.Contains(p.Why, publish.ParkedBucket) // A poller writes there before it publishes.
+	if p.What == health.ProblemSession { // A poller writes a record before it publishes.
+		return slices.Contains([]string{publish.ReasonTimeout, publish.ReasonNoResponders, publish.ReasonUnavailable, publish.ReasonDisconnected}, p.Cause)
 	}
 	return p.What == health.ProblemCheckpoint
 }
@@ -110,9 +108,9 @@ func isFailedWrite(p health.Problem) bool {
 func stepByCause(p health.Problem) string {
 	name, concerns := nameOf(p)
 	switch {
-	case name == health.ProblemLookup && strings.HasPrefix(p.Why, pinned.CommitWaits):
+	case name == health.ProblemLookup && p.Cause == health.CauseCommitWaits:
 		return startStandby
-	case name == health.ProblemLookup && strings.HasPrefix(p.Why, pinned.LookupLocked):
+	case name == health.ProblemLookup && p.Cause == health.CausePostgresLock:
 		return endLookupLock
 	case isFailedWrite(p):
 		return checkNATSWrites

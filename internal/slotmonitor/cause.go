@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
-	"github.com/tidegate-cdc/tidegate/internal/text/pinned"
 	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
@@ -127,7 +126,7 @@ func natsDown(f Facts) (Cause, bool) {
 // WAL from its start on.
 func commitWaits(f Facts) (Cause, bool) {
 	if f.Bridge != nil {
-		if p, ok := f.Bridge.problem(health.ProblemLookup); ok && strings.HasPrefix(p.Why, pinned.CommitWaits) {
+		if p, ok := f.Bridge.problem(health.ProblemLookup); ok && p.Cause == health.CauseCommitWaits {
 			return Cause{Kind: CauseCommitWaits, Text: p.Why + f.standbys()}, true
 		}
 	}
@@ -239,7 +238,7 @@ func slow(f Facts) (Cause, bool) {
 		return Cause{Kind: CauseSlow, Text: "the pipeline has not responded for " + units.Span(quiet)}, true
 	}
 	for _, what := range []string{health.ProblemPublish, health.ProblemConsumers, health.ProblemLookup, health.ProblemCheckpoint, health.ProblemParking, health.ProblemDrift} {
-		if p, ok := b.problem(what); ok && !strings.HasPrefix(p.Why, pinned.CommitWaits) {
+		if p, ok := b.problem(what); ok && p.Cause != health.CauseCommitWaits {
 			return Cause{Kind: CauseSlow, Text: "bridge stopped at stage " + what + ": " + p.Why}, true
 		}
 	}

@@ -257,7 +257,9 @@ func TestEachCauseIsReported(t *testing.T) {
 		{"budget, one hot aggregate", []func(*Facts){func(f *Facts) {
 			f.Bridge.Paused, f.Bridge.Rows, f.Bridge.HotRows, f.Bridge.Bytes, f.Bridge.Budget = true, 1000, 900, 64*mib, 64*mib
 		}}, CausePaused, "900 of them belong to one aggregate"},
-		{"commit waits, by the bridge", []func(*Facts){problem(health.ProblemLookup, "commit of xid 731 waits for a synchronous standby"), func(f *Facts) { f.View.SynchronousStandbys = "s1" }}, CauseCommitWaits, "xid 731 waits for a synchronous standby (synchronous_standby_names = s1)"},
+		{"commit waits, by the bridge", []func(*Facts){problem(health.ProblemLookup, "commit of xid 731 waits for a synchronous standby"), func(f *Facts) {
+			f.View.SynchronousStandbys, f.Bridge.Problems[0].Cause = "s1", health.CauseCommitWaits
+		}}, CauseCommitWaits, "xid 731 waits for a synchronous standby (synchronous_standby_names = s1)"},
 		{"commit waits, by the server", []func(*Facts){func(f *Facts) { f.View.Waiting = []Committer{{99, noon.Add(-20 * time.Second)}} }}, CauseCommitWaits, "commit of pid 99 has waited for a synchronous standby for 20s"},
 		{"commit has waited only briefly", []func(*Facts){func(f *Facts) { f.View.Waiting = []Committer{{99, noon.Add(-time.Second)}} }}, "", ""},
 		{"standby slot unread", []func(*Facts){func(f *Facts) {

@@ -32,7 +32,7 @@ func (s *Service) isRefusedSubject(p health.Problem) bool {
 	if p.What == health.ProblemSession { // its cause has the same name after a refused login
 		return s.Relay.NATSFault() == natsfault.Subject
 	}
-	return p.Cause() == errorpolicy.CauseNATSPermission || p.Cause() == publish.ReasonPermission
+	return p.Cause == errorpolicy.CauseNATSPermission || p.Cause == publish.ReasonPermission
 }
 
 // watchJetStream finds out why NATS does not answer a bridge that is connected, until ctx ends. It only names the cause of problems that exist,

@@ -13,6 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/geo/lookup"
 	"github.com/tidegate-cdc/tidegate/internal/geometry"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
@@ -170,7 +171,7 @@ func TestSessionThatLocksTheTableIsNamed(t *testing.T) {
 	want := fmt.Sprintf("public.features is locked by pid %d", locker.PgConn().PID())
 	testkit.Eventually(t, patience, func() bool {
 		wait, _ := f.lookup.Waiting()
-		return strings.Contains(wait.Why, want)
+		return strings.Contains(wait.Why, want) && wait.Cause == health.CausePostgresLock
 	}, "the cause of the wait is reported")
 	if _, err := locker.Exec(t.Context(), "COMMIT"); err != nil {
 		t.Fatal(err)

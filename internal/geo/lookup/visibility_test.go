@@ -8,6 +8,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/geo/lookup"
 	"github.com/tidegate-cdc/tidegate/internal/geometry"
+	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
@@ -76,7 +77,7 @@ func TestLookupWaitsForASynchronousCommit(t *testing.T) {
 	for _, l := range []*lookup.Lookup{f.lookup, alone} {
 		testkit.Eventually(t, patience, func() bool {
 			wait, waiting := l.Waiting()
-			return waiting && wait.Why == want
+			return waiting && wait == lookup.Wait{Why: want, Cause: health.CauseCommitWaits}
 		}, "the reported cause of the wait is: %s", want)
 	}
 	select {

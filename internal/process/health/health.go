@@ -40,9 +40,8 @@ type Problem struct {
 	What  string    `json:"what"`
 	Why   string    `json:"why"`
 	Since time.Time `json:"since"`
-
-	// cause is Why in one of a few words, for the metrics. It is empty if there is none.
-	cause string
+	// Cause is Why as a code, by which readers decide. It is empty if the cause has no name, and from a bridge of an earlier release.
+	Cause string `json:"cause,omitempty"`
 }
 
 // Readiness is the response of /readyz.
@@ -141,7 +140,7 @@ func (h *Health) note(in map[string]Problem, what, why, cause string) {
 	if !known {
 		p = Problem{What: what, Since: h.now()}
 	}
-	p.Why, p.cause = why, cause
+	p.Why, p.Cause = why, cause
 	in[what] = p
 }
 

@@ -48,8 +48,8 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 	send(c.restriction, r.Degraded)
 
 	for _, p := range r.Problems {
-		if p.cause != "" {
-			out <- prometheus.MustNewConstMetric(c.cause, prometheus.GaugeValue, 1, p.What, p.cause)
+		if p.Cause != "" {
+			out <- prometheus.MustNewConstMetric(c.cause, prometheus.GaugeValue, 1, p.What, p.Cause)
 		}
 	}
 }

@@ -44,7 +44,7 @@ func (s *Session) report(now time.Time) {
 	}
 
 	if wait, waiting := s.transformer.waiting(); waiting {
-		h.Report(health.ProblemLookup, wait.Why)
+		h.ReportCause(health.ProblemLookup, wait.Why, wait.Cause)
 	} else {
 		h.Clear(health.ProblemLookup)
 	}
