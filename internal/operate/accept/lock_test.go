@@ -40,7 +40,9 @@ func TestAPlanActsOnlyOnTheSlotAndTheCheckpointThatItHasRead(t *testing.T) {
 	wantOvertaken := func(a *accept.Acceptance, since string) {
 		t.Helper()
 		lock, err := a.Lock(t.Context())
-		lock.Release()
+		if err == nil {
+			lock.Release()
+		}
 		if !accept.IsOvertaken(err) {
 			t.Errorf("%s since the plan, and the lock gives %v", since, err)
 		}

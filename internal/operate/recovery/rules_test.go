@@ -89,7 +89,7 @@ func TestAPlanWaitsForABridgeOnlyIfOneHoldsTheSlot(t *testing.T) {
 func TestABlockedPlanIsNotCarriedOut(t *testing.T) {
 	for byHand, wantSteps := range map[incident.Action]int{incident.Grant: 0, incident.FixTable: 2} {
 		steps := 0
-		r := &Recovery{Plan: &incident.Plan{Steps: []incident.Step{{Action: incident.Start}, {Action: byHand, ByHand: true}}}}
+		r := &Recovery{lock: slotlock.None, Plan: &incident.Plan{Steps: []incident.Step{{Action: incident.Start}, {Action: byHand, ByHand: true}}}}
 		r.o = Options{Progress: func(missing.Progress) {}, OnDone: func(incident.Step, *Result) { steps++ }}
 		if done, err := r.Apply(t.Context()); err != nil || done.Done || steps != wantSteps {
 			t.Errorf("with %s by hand: %d steps, %+v, %v", byHand, steps, done, err)
