@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 )
 
 // Capture describes the triggers that write an outbox row for each changed row of a table, for changes by any client.
@@ -24,6 +25,9 @@ type Capture struct {
 	ID            []string // the columns of the aggregate's id; default: the primary key. Only with Columns
 	Version       string   // the column of the aggregate's version; default: none, of features version
 	SchemaVersion int      // of the payload; 0 is 1. Only with Columns
+
+	// Waits applies to the connection.
+	Waits pgsession.Waits
 }
 
 // Captured reports what Create and Remove did.
@@ -56,7 +60,7 @@ const lockTimeout = "SET LOCAL lock_timeout = '3s';\n"
 // error.
 func (c Capture) Create(ctx context.Context, conn string) (*Captured, error) {
 	var r *Captured
-	err := withTable(ctx, conn, c.Table, func(db *pgx.Conn, t *table) error {
+	err := c.withTable(ctx, conn, func(db *pgx.Conn, t *table) error {
 		s, err := c.script(ctx, db, t)
 		if err != nil {
 			return err
@@ -118,7 +122,7 @@ func (t *table) waiting(ctx context.Context, db interface {
 
 // SQL returns what Create would run.
 func (c Capture) SQL(ctx context.Context, conn string) (sql string, err error) {
-	err = withTable(ctx, conn, c.Table, func(db *pgx.Conn, t *table) error {
+	err = c.withTable(ctx, conn, func(db *pgx.Conn, t *table) error {
 		s, err := c.script(ctx, db, t)
 		if err == nil {
 			sql = "BEGIN;\n" + lockTimeout + s.create() + "\n" + s.publishWaiting() + "COMMIT;\n"
@@ -135,7 +139,7 @@ func (c Capture) SQL(ctx context.Context, conn string) (sql string, err error) {
 // Remove drops the triggers of a table. Events that they have written stay.
 func (c Capture) Remove(ctx context.Context, conn string) (*Captured, error) {
 	var r *Captured
-	err := withTable(ctx, conn, c.Table, func(db *pgx.Conn, t *table) error {
+	err := c.withTable(ctx, conn, func(db *pgx.Conn, t *table) error {
 		r = &Captured{Table: t.name, Changed: t.hasFunction}
 		if !r.Changed {
 			return nil
@@ -152,21 +156,21 @@ func (c Capture) Remove(ctx context.Context, conn string) (*Captured, error) {
 
 // RemoveSQL returns what Remove would run.
 func (c Capture) RemoveSQL(ctx context.Context, conn string) (sql string, err error) {
-	err = withTable(ctx, conn, c.Table, func(_ *pgx.Conn, t *table) error {
+	err = c.withTable(ctx, conn, func(_ *pgx.Conn, t *table) error {
 		sql = pgquote.ScriptHead + t.removeSQL()
 		return nil
 	})
 	return sql, err
 }
 
-// withTable connects, waits until no other migration runs, reads the named table from the catalog, and calls do.
+// withTable connects, waits until no other migration runs, reads c.Table from the catalog, and calls do.
 // Behind a pooler, do begins inside the transaction of the lock, and releases the lock if it commits. withTable commits what is left open.
-func withTable(ctx context.Context, conn, name string, do func(*pgx.Conn, *table) error) error {
-	config, err := parse(ctx, conn)
+func (c Capture) withTable(ctx context.Context, conn string, do func(*pgx.Conn, *table) error) error {
+	config, err := parse(conn, c.Waits)
 	if err != nil {
 		return err
 	}
-	db, err := pgx.ConnectConfig(ctx, config)
+	db, err := c.Waits.OpenSQL(ctx, config)
 	if err != nil {
 		return err
 	}
@@ -177,7 +181,7 @@ func withTable(ctx context.Context, conn, name string, do func(*pgx.Conn, *table
 	if err := refuseNewer(ctx, db); err != nil {
 		return err
 	}
-	t, err := readTable(ctx, db, name)
+	t, err := readTable(ctx, db, c.Table)
 	if err != nil {
 		return err
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/migrations"
 )
@@ -41,7 +42,7 @@ func TestUpRepairsAnyHistory(t *testing.T) {
 		if round%3 == 0 {
 			c.exec(script(t))
 		} else {
-			list, err := migrations.List(t.Context(), c.url)
+			list, err := migrations.List(t.Context(), c.url, pgsession.Unlimited())
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -22,7 +22,6 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
-	"github.com/tidegate-cdc/tidegate/internal/process/waitlimit"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -110,7 +109,7 @@ type Result struct {
 // After an error, the steps that were committed stay. The Result then lists them, or is nil if none was begun.
 func Up(ctx context.Context, conn string, o Options) (*Result, error) {
 	var r Result
-	config, err := parse(ctx, conn)
+	config, err := parse(conn, pgsession.Unlimited())
 	if err != nil {
 		return nil, err
 	}
@@ -121,7 +120,7 @@ func Up(ctx context.Context, conn string, o Options) (*Result, error) {
 		}
 	}
 
-	db, err := pgx.ConnectConfig(ctx, config)
+	db, err := pgsession.Unlimited().OpenSQL(ctx, config)
 	if err != nil {
 		return nil, err
 	}
@@ -172,20 +171,18 @@ func Up(ctx context.Context, conn string, o Options) (*Result, error) {
 const connectTimeout = 2 * time.Minute
 
 // parse parses a connection string for the sessions of a migration. If it names several hosts, the primary is used.
-func parse(ctx context.Context, conn string) (*pgx.ConnConfig, error) {
+func parse(conn string, waits pgsession.Waits) (*pgx.ConnConfig, error) {
 	config, err := pgx.ParseConfig(conn)
 	if err != nil {
 		return nil, err
 	}
 
-	limits, _ := waitlimit.Of(ctx) // zero unless the command only looks
-	config.ConnectTimeout = cmp.Or(config.ConnectTimeout, limits.Answer, connectTimeout)
+	config.ConnectTimeout = cmp.Or(config.ConnectTimeout, waits.Answer, connectTimeout)
 	slot.SetUp(&config.Config, "tidegate_migrate")
 	config.DefaultQueryExecMode = pgx.QueryExecModeExec // a pooler would keep prepared statements
 	if config.ValidateConnect == nil {
 		config.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsPrimary
 	}
-	waitlimit.Watch(ctx, &config.Config)
 	return config, nil
 }
 

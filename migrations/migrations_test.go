@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/migrations"
 )
@@ -36,7 +37,7 @@ func names(all []migrations.Migration) string {
 // states returns "name: state" for every migration.
 func states(t *testing.T, url string) string {
 	t.Helper()
-	list, err := migrations.List(t.Context(), url)
+	list, err := migrations.List(t.Context(), url, pgsession.Unlimited())
 	if err != nil {
 		t.Fatal(err)
 	}

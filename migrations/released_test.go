@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/migrations"
 	"github.com/tidegate-cdc/tidegate/outbox"
@@ -218,7 +219,7 @@ func TestNewerDatabaseIsRefusedAndNotChanged(t *testing.T) {
 		}
 	}
 	refused(migrations.Up(ctx, url, migrations.Options{CreatePostGIS: true}))
-	refused(migrations.List(ctx, url))
+	refused(migrations.List(ctx, url, pgsession.Unlimited()))
 	refused(capture.Create(ctx, url))
 	refused(capture.Remove(ctx, url))
 	for step := range strings.SplitAfterSeq(strings.TrimSpace(script(t)), "COMMIT;\n") { // psql continues after an error

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 )
 
 // The states of a migration.
@@ -28,13 +30,13 @@ type Status struct {
 }
 
 // List returns the state of every migration, or ErrNewer. It changes nothing in the database.
-func List(ctx context.Context, conn string) ([]Status, error) {
-	config, err := parse(ctx, conn)
+func List(ctx context.Context, conn string, waits pgsession.Waits) ([]Status, error) {
+	config, err := parse(conn, waits)
 	if err != nil {
 		return nil, err
 	}
 	config.ValidateConnect = nil // a standby can answer too
-	db, err := pgx.ConnectConfig(ctx, config)
+	db, err := waits.OpenSQL(ctx, config)
 	if err != nil {
 		return nil, err
 	}

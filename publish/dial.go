@@ -8,13 +8,12 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/tidegate-cdc/tidegate/internal/process/natsdial"
 	"github.com/tidegate-cdc/tidegate/internal/process/rawio"
 )
 
 // dialer opens connections whose writes must pass the fence, and fail when they make no progress, however large the message is.
 type dialer struct {
-	open  natsdial.Func
+	open  func(network, address string) (net.Conn, error)
 	stall time.Duration
 	// fence is Config.Fence, and may be nil.
 	fence func() error

@@ -12,7 +12,6 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/tidegate-cdc/tidegate/internal/process/waitlimit"
 	"github.com/tidegate-cdc/tidegate/internal/retry"
 	"github.com/tidegate-cdc/tidegate/internal/text/wildcard"
 )
@@ -31,11 +30,10 @@ func (s *Stream) Read(ctx context.Context, after, last uint64) iter.Seq2[*Messag
 }
 
 // ReadWithRetry is Read for a whole stream, which may take minutes. After an interruption it continues where it stopped. It yields an error
-// if that is not Transient, if ctx has ended, or if the failures outlast a command's wait limit.
+// if that is not Transient, if ctx has ended, or if the failures outlast Config.Patience.
 func (s *Stream) ReadWithRetry(ctx context.Context, after, last uint64) iter.Seq2[*Message, error] {
 	return func(yield func(*Message, error) bool) {
-		// A command's limits are in the context, so that they reach all of its connections without becoming public API.
-		limits, limited := waitlimit.Of(ctx)
+		patience := s.conn.patience
 		read := after
 		var failingSince time.Time
 		for {
@@ -53,8 +51,8 @@ func (s *Stream) ReadWithRetry(ctx context.Context, after, last uint64) iter.Seq
 			}
 			switch class, _ := Classify(err); {
 			case class != Transient || ctx.Err() != nil:
-			case limited && time.Since(failingSince) > limits.Answer:
-				err = fmt.Errorf("wait for NATS, which has sent no message of stream %s for %v: %w", s.Name, limits.Answer, err)
+			case patience > 0 && time.Since(failingSince) > patience:
+				err = fmt.Errorf("wait for NATS, which has sent no message of stream %s for %v: %w", s.Name, patience, err)
 			default:
 				err = retry.Sleep(ctx, retryReading)
 			}

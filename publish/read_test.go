@@ -9,8 +9,6 @@ import (
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
-
-	"github.com/tidegate-cdc/tidegate/internal/process/waitlimit"
 )
 
 func TestReadEndsWhereTheLoopStops(t *testing.T) {
@@ -90,12 +88,12 @@ func TestMessagesWithAStatusHeaderAreRead(t *testing.T) {
 
 func TestReadWithRetryEndsForACommandThatOnlyLooks(t *testing.T) {
 	server := startServer(t, nil)
-	c := connect(t, server)
+	c := connectWith(t, Config{Name: "test", URL: server.URL(), Patience: time.Millisecond}, Hooks{})
 	s := ensure(t, c, StreamConfig{Name: "S"}, "x.*")
 	fill(t, c, s, 1)
 	server.Stop()
 
-	ctx := waitlimit.Limits{Answer: time.Millisecond}.With(testContext(t))
+	ctx := testContext(t)
 	var last error
 	for _, err := range s.ReadWithRetry(ctx, 0, 1) {
 		last = err

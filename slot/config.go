@@ -23,6 +23,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/rawio"
 )
 
@@ -46,9 +47,13 @@ type Config struct {
 	// ReplicationURL is the connection string for replication; empty means URL. It must lead to the
 	// same server, without a pooler.
 	ReplicationURL string
-	// Login, unless nil, is called for each new connection with URL or ReplicationURL. It calls connect, once or until that succeeds,
+	// Login, unless nil, is called for each new SQL connection with URL or ReplicationURL. It calls connect, once or until that succeeds,
 	// with a connection string that holds the current credentials.
 	Login func(ctx context.Context, url string, connect func(url string) error) error
+	// ReplicationLogin is Login for a replication connection.
+	ReplicationLogin func(ctx context.Context, url string, connect func(url string) error) error
+	// Waits applies to each connection.
+	Waits pgsession.Waits
 
 	Slot        string
 	Publication string
@@ -138,6 +143,22 @@ func (c Config) login(ctx context.Context, url string, connect func(url string) 
 		return connect(url)
 	}
 	return c.Login(ctx, url, connect)
+}
+
+// logInWithRoom is login, repeated while Waits lets it wait for a free connection. kind tells the logins of one URL apart.
+func (c Config) logInWithRoom(ctx context.Context, kind, url string, connect func(url string) error) error {
+	return c.Waits.Crowding.WaitForRoom(ctx, kind+url, func() error { return c.login(ctx, url, connect) })
+}
+
+// waitsAt returns Waits for a connection to url, which is the configured one. Its probes get the current credentials, and do not wait for room.
+func (c Config) waitsAt(url string) pgsession.Waits {
+	waits := c.Waits
+	if waits.Silence != nil {
+		waits.Silence = new(*waits.Silence)
+		waits.Silence.Log = c.logger()
+		waits.Silence.Login = func(ctx context.Context, connect func(url string) error) error { return c.login(ctx, url, connect) }
+	}
+	return waits
 }
 
 // sqlConfig returns the configuration of an ordinary connection with the application_name app.

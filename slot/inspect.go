@@ -53,7 +53,7 @@ func (s *State) Lost() bool { return s.WALStatus == "lost" || s.Invalidation != 
 // ConnectSQL opens an ordinary connection to the slot's database, with the application_name
 // "tidegate_<slot>_<purpose>". It works through poolers: behind one, it uses no prepared statements.
 func ConnectSQL(ctx context.Context, c Config, purpose string) (conn *pgx.Conn, err error) {
-	err = c.login(ctx, c.URL, func(url string) error {
+	err = c.logInWithRoom(ctx, "", c.URL, func(url string) error {
 		conn, err = dialSQL(ctx, c, url, purpose)
 		return err
 	})
@@ -70,9 +70,8 @@ func dialSQL(ctx context.Context, c Config, url, purpose string) (*pgx.Conn, err
 	}
 	pc.DefaultQueryExecMode = pgx.QueryExecModeExec
 	rowlimit.Prepare(&pc.Config)
-	c.watchSilence(ctx, &pc.Config, configured)
 
-	conn, err := pgx.ConnectConfig(ctx, pc)
+	conn, err := c.waitsAt(configured).OpenSQL(ctx, pc)
 	if err != nil {
 		return nil, fmt.Errorf(pinned.OpenSQL+"%w", classify(pgsession.Decisive(err), c))
 	}

@@ -113,7 +113,7 @@ func borrowReplication(ctx context.Context, lock *slotlock.Lock, c Config) (*slo
 	return lock.Borrow(ctx, func() (*pgconn.PgConn, error) { return connectReplication(ctx, c) })
 }
 
-// connectReplication connects with the current credentials from Config.Login. They go into the field of this copy of c that the URL came
+// connectReplication connects with the current credentials from Config.ReplicationLogin. They go into the field of this copy of c that the URL came
 // from, so that an error names the right key.
 func connectReplication(ctx context.Context, c Config) (pg *pgconn.PgConn, err error) {
 	used := &c.ReplicationURL
@@ -121,7 +121,9 @@ func connectReplication(ctx context.Context, c Config) (pg *pgconn.PgConn, err e
 		used = &c.URL
 	}
 	configured := *used
-	err = c.login(pgsession.ForReplication(ctx), configured, func(url string) error {
+	replicating := c
+	replicating.Login = c.ReplicationLogin // a probe is an SQL connection, and keeps Login
+	err = replicating.logInWithRoom(ctx, "replication ", configured, func(url string) error {
 		*used = url
 		pg, err = dialReplication(ctx, c, configured)
 		return err
@@ -135,9 +137,8 @@ func dialReplication(ctx context.Context, c Config, configured string) (*pgconn.
 	if err != nil {
 		return nil, err
 	}
-	c.watchSilence(ctx, pc, configured)
 
-	pg, err := pgconn.ConnectConfig(ctx, pc)
+	pg, err := c.waitsAt(configured).Open(ctx, pc)
 	if err != nil {
 		return nil, fmt.Errorf(pinned.OpenReplication+"%w", classify(pgsession.Decisive(err), c))
 	}

@@ -10,7 +10,6 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
-	"github.com/tidegate-cdc/tidegate/internal/process/waitlimit"
 )
 
 // sessionSettings are the settings that this program relies on. The role, the database or the server may have other values
@@ -64,8 +63,7 @@ func SetUp(pc *pgconn.Config, application string) {
 // sessionSettings.
 func applySettings(ctx context.Context, pg *pgconn.PgConn, pc *pgconn.Config) error {
 	replication := pc.RuntimeParams["replication"] != ""
-	// A command's limits are in the context, so that they reach all of its connections without becoming public API.
-	limits, limited := waitlimit.Of(ctx)
+	waits := pgsession.WaitsOf(pg)
 
 	if !replication { // no pooler shares a walsender
 		err := pgsession.Detect(ctx, pg)
@@ -82,8 +80,8 @@ func applySettings(ctx context.Context, pg *pgconn.PgConn, pc *pgconn.Config) er
 			all = append(all, pgsession.Setting{Name: s.name, Value: s.value})
 		}
 	}
-	if limited { // the server ends the wait, so no request for a lock outlives the command
-		all = append(all, pgsession.Setting{Name: "lock_timeout", Value: strconv.FormatInt(limits.Lock.Milliseconds(), 10)})
+	if waits.Limited() { // the server ends the wait, so no request for a lock outlives the command
+		all = append(all, pgsession.Setting{Name: "lock_timeout", Value: strconv.FormatInt(waits.Lock.Milliseconds(), 10)})
 	}
 	return pgsession.Set(ctx, pg, all...)
 }

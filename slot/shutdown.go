@@ -23,6 +23,7 @@ const (
 // shutdown, and onShutdown must not block for long. Watch returns when ctx is done, or with an error that is not transient.
 func Watch(ctx context.Context, c Config, onShutdown func()) error {
 	c.URL = cmp.Or(c.ReplicationURL, c.URL) // a pooler does not tell idle clients of a shutdown
+	c.Waits.Silence = nil                   // this connection is silent on purpose
 	var (
 		pause    backoff
 		reported bool

@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/operate/accept"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 	"github.com/tidegate-cdc/tidegate/internal/text/units"
@@ -42,7 +43,7 @@ func newAcceptCmd(s *settings) *cobra.Command {
 	addJSON(cmd)
 
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		cfg, _, err := s.load(cmd)
+		cfg, _, err := s.load(cmd, waitsIf(*flags.yes, pgsession.Watched()))
 		if err != nil {
 			return err
 		}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/area"
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/router"
@@ -151,7 +152,7 @@ func (f *areaFlags) complete(cmd *cobra.Command, s *settings) error {
 	if subject && resolution && f.outbox+f.table == "" {
 		return nil
 	}
-	cfg, _, err := s.load(cmd)
+	cfg, _, err := s.load(cmd, pgsession.Unlimited())
 	if err != nil {
 		return &exitcode.Error{Code: exitcode.Usage, Err: err, Hint: "with --subject and --resolution no configuration is needed"}
 	}

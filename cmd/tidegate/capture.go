@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 	"github.com/tidegate-cdc/tidegate/internal/text/units"
@@ -48,7 +49,8 @@ func (m *migrateCmd) newCaptureCmd() *cobra.Command {
 
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		c.Table = args[0]
-		cfg, _, err := m.target(cmd)
+		c.Waits = waitsIf(!*sql, pgsession.Unlimited())
+		cfg, _, err := m.target(cmd, c.Waits)
 		if err != nil {
 			return err
 		}

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tidegate-cdc/tidegate/internal/operate/console"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 )
 
@@ -42,7 +43,7 @@ func newConsoleCmd(s *settings) *cobra.Command {
 		if !console.Built() {
 			return &exitcode.Error{Code: exitcode.Usage, Err: errors.New("console: this program was built without the page"), Hint: "build it with: make build"}
 		}
-		cfg, _, err := s.load(cmd)
+		cfg, _, err := s.load(cmd, pgsession.Brief())
 		if err := cmp.Or(err, checkInboxURLs(*inboxes)); err != nil {
 			return err
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/consumers"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/operate/render"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/natsuser"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -40,7 +41,7 @@ func newConsumersCmd(s *settings) *cobra.Command {
 	addJSON(cmd)
 
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		reader, err := s.consumerReader(cmd, *urls)
+		reader, err := s.consumerReader(cmd, pgsession.Brief(), *urls)
 		if err != nil {
 			return err
 		}
@@ -84,8 +85,8 @@ func checkInboxURLs(urls []string) error {
 	return nil
 }
 
-func (s *settings) consumerReader(cmd *cobra.Command, urls []string) (*consumers.Reader, error) {
-	cfg, _, err := s.load(cmd)
+func (s *settings) consumerReader(cmd *cobra.Command, waits pgsession.Waits, urls []string) (*consumers.Reader, error) {
+	cfg, _, err := s.load(cmd, waits)
 	if err := cmp.Or(err, checkInboxURLs(urls)); err != nil {
 		return nil, err
 	}

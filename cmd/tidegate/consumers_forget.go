@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tidegate-cdc/tidegate/internal/operate/inboxes"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
 	"github.com/tidegate-cdc/tidegate/internal/text/units"
@@ -36,7 +37,7 @@ func (c *inboxCmd) newForgetCmd() *cobra.Command {
 }
 
 func (c *inboxCmd) forget(cmd *cobra.Command, args []string) error {
-	reader, err := c.settings.consumerReader(cmd, *c.urls)
+	reader, err := c.settings.consumerReader(cmd, waitsIf(c.yes, pgsession.Unlimited()), *c.urls)
 	if err != nil {
 		return err
 	}

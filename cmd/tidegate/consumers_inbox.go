@@ -14,6 +14,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/consumers"
 	"github.com/tidegate-cdc/tidegate/internal/operate/inboxes"
 	"github.com/tidegate-cdc/tidegate/internal/operate/render"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 	"github.com/tidegate-cdc/tidegate/internal/text/short"
@@ -44,7 +45,8 @@ func newInboxCmds(s *settings, urls *[]string) []*cobra.Command {
 			"It also lists the oldest events that wait without having failed, such as one that the application refuses. The JSON list omits those.",
 	}
 	retry := &cobra.Command{
-		Use: "retry NAME ID... | NAME --all", Short: "Let a consumer try parked events again", RunE: c.run(c.retry),
+		Use: "retry NAME ID... | NAME --all", Short: "Let a consumer try parked events again",
+		RunE: func(cmd *cobra.Command, args []string) error { return c.run(cmd, args, pgsession.Unlimited(), c.retry) },
 		Long: "Lets a consumer try parked events again, and then those that wait behind them. Fix the cause first. A stopped consumer tries them at its\n" +
 			"next start. Without --timeout, the command waits beyond the default while retried events remain, the consumer moves on, and none fails.\n\n" +
 			"Exit code 0: the retried events have succeeded, and the consumer has finished those behind them, or is working them off.\n" +
@@ -52,7 +54,10 @@ func newInboxCmds(s *settings, urls *[]string) []*cobra.Command {
 		PreRun: func(cmd *cobra.Command, _ []string) { c.timeout.Extend = !cmd.Flags().Changed("timeout") },
 	}
 	discard := &cobra.Command{
-		Use: "discard NAME ID... | NAME --all", Short: "Discard parked events of a consumer: they are never applied", RunE: c.run(c.discard),
+		Use: "discard NAME ID... | NAME --all", Short: "Discard parked events of a consumer: they are never applied",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return c.run(cmd, args, waitsIf(c.yes, pgsession.Unlimited()), c.discard)
+		},
 		Long: "Deletes parked events of a consumer. They are never applied, and those that wait behind them are. Without --yes it only prints them.\n" +
 			"An ID may also name a waiting event that is the next of its aggregate. --all covers only failed events.",
 	}
@@ -83,35 +88,33 @@ func (c *inboxCmd) parse(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
-// run returns a function that reads the chosen events, and calls do if there are any. With --json it then prints c.events, as do has left them,
+// run reads the chosen events, and calls do if there are any. With --json it then prints c.events, as do has left them,
 // even if do has failed. c.reader and c.inbox stay set afterwards, so that showAny can tell how far it came. The inbox is closed by then.
-func (c *inboxCmd) run(do func(context.Context) error) func(*cobra.Command, []string) error {
-	return func(cmd *cobra.Command, args []string) error {
-		reader, err := c.settings.consumerReader(cmd, *c.urls)
-		if err != nil {
-			return err
-		}
-		c.reader = reader
-		defer c.settings.working("waiting for the consumer and its database")()
-		if c.inbox, err = inboxes.Open(cmd.Context(), reader, args[0]); err != nil {
-			return err
-		}
-		defer c.inbox.Close()
-		if err := c.choose(cmd.Context(), cmd.Name() == "discard"); err != nil {
-			return err
-		}
-
-		if len(c.events) == 0 {
-			c.printNoneFailed(cmd.Name() == "retry")
-			c.listWaiting()
-		} else {
-			err = do(cmd.Context())
-		}
-		if c.settings.json {
-			err = cmp.Or(printJSON(cmd.OutOrStdout(), c.events), err)
-		}
+func (c *inboxCmd) run(cmd *cobra.Command, args []string, waits pgsession.Waits, do func(context.Context) error) error {
+	reader, err := c.settings.consumerReader(cmd, waits, *c.urls)
+	if err != nil {
 		return err
 	}
+	c.reader = reader
+	defer c.settings.working("waiting for the consumer and its database")()
+	if c.inbox, err = inboxes.Open(cmd.Context(), reader, args[0]); err != nil {
+		return err
+	}
+	defer c.inbox.Close()
+	if err := c.choose(cmd.Context(), cmd.Name() == "discard"); err != nil {
+		return err
+	}
+
+	if len(c.events) == 0 {
+		c.printNoneFailed(cmd.Name() == "retry")
+		c.listWaiting()
+	} else {
+		err = do(cmd.Context())
+	}
+	if c.settings.json {
+		err = cmp.Or(printJSON(cmd.OutOrStdout(), c.events), err)
+	}
+	return err
 }
 
 // choose reads the events that the arguments name. strict is that of inboxes.Choose.

@@ -15,6 +15,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/consumers"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/operate/inboxes"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -23,7 +24,7 @@ import (
 // showAny shows the parked events of an inbox, and the position of any other consumer. An inbox without failed events gets its position too. If no
 // inbox was opened, the name is looked up in NATS. If that fails as well, the first error wins, unless it says that no database has the name.
 func (c *inboxCmd) showAny(cmd *cobra.Command, args []string) error {
-	inboxErr := c.run(c.show)(cmd, args)
+	inboxErr := c.run(cmd, args, pgsession.Brief(), c.show)
 	aboutParked := len(args) > 1 || len(c.events) > 0
 	if aboutParked || c.reader == nil {
 		return inboxErr

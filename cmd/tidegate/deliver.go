@@ -14,6 +14,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/deliver"
 	"github.com/tidegate-cdc/tidegate/internal/operate/delivery"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 )
 
 // deliverFlags holds the flags of tidegate deliver.
@@ -66,7 +67,7 @@ func newDeliverCmd(s *settings) *cobra.Command {
 
 		s.consumer = &f.database
 		f.HasOwnRole = f.database.DatabaseURL != ""
-		cfg, _, err := s.load(cmd)
+		cfg, _, err := s.load(cmd, pgsession.Unlimited())
 		if err != nil {
 			return err
 		}

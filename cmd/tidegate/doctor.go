@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tidegate-cdc/tidegate/internal/operate/doctor"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
 )
@@ -35,7 +36,7 @@ func newDoctorCmd(s *settings) *cobra.Command {
 				Hint: "one of " + strings.Join(doctor.Providers(), ", "),
 			}
 		}
-		cfg, _, err := s.load(cmd)
+		cfg, _, err := s.load(cmd, pgsession.Brief())
 		if err != nil {
 			return err
 		}

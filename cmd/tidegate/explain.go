@@ -13,6 +13,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/operate/explain"
 	"github.com/tidegate-cdc/tidegate/internal/operate/render"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/natsuser"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -46,7 +47,7 @@ func newExplainCmd(s *settings) *cobra.Command {
 	asJSON := addJSON(cmd)
 
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		cfg, _, err := s.load(cmd)
+		cfg, _, err := s.load(cmd, pgsession.Brief())
 		if err := cmp.Or(err, checkInboxURLs(*inboxes)); err != nil {
 			return err
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/operate/grants"
 	"github.com/tidegate-cdc/tidegate/internal/operate/setup"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 )
@@ -160,6 +161,7 @@ func (f *initFlags) options(cmd *cobra.Command) (setup.Options, error) {
 		PasswordFile:     f.passwordFile,
 		Keys:             keys,
 		Command:          sameCommand(cmd),
+		Waits:            pgsession.Brief(),
 	}, nil
 }
 
@@ -190,7 +192,7 @@ func writeConfig(cmd *cobra.Command, s *settings, o setup.Options) error {
 		return err
 	}
 
-	result.Preview(ctx)
+	result.Preview(ctx, o.Waits)
 	if s.json {
 		return printJSON(cmd.OutOrStdout(), result.Report)
 	}
@@ -200,7 +202,7 @@ func writeConfig(cmd *cobra.Command, s *settings, o setup.Options) error {
 
 // writeAccess writes the SQL or the NATS permissions for an existing configuration.
 func (f *initFlags) writeAccess(cmd *cobra.Command, s *settings) error {
-	cfg, _, err := s.load(cmd)
+	cfg, _, err := s.load(cmd, pgsession.Brief())
 	if err != nil {
 		return err
 	}

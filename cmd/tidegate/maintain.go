@@ -13,6 +13,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
 	"github.com/tidegate-cdc/tidegate/internal/operate/maintain"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/retry"
@@ -50,7 +51,7 @@ func newMaintainCmd(s *settings) *cobra.Command {
 	asJSON := addJSON(cmd)
 
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		cfg, _, err := s.load(cmd)
+		cfg, _, err := s.load(cmd, waitsIf(!m.DryRun, pgsession.Unlimited()))
 		if err != nil {
 			return err
 		}

@@ -51,16 +51,16 @@ func newMigrateCmd(s *settings) *cobra.Command {
 
 // target returns the configuration of the database, and whether it needs PostGIS there.
 // With --url it reads no file: only Postgres.URL is set, and spatial is false.
-func (m *migrateCmd) target(cmd *cobra.Command) (cfg *config.Config, spatial bool, err error) {
+func (m *migrateCmd) target(cmd *cobra.Command, waits pgsession.Waits) (cfg *config.Config, spatial bool, err error) {
 	if cmd.Flags().Changed("url") {
 		m.schemas = config.NamedSchemas(m.url)
 		m.url = config.CleanPostgresURL(m.url)
 		if err := config.CheckPostgresURL(m.url); err != nil {
 			return nil, false, &exitcode.Error{Code: exitcode.Usage, Err: fmt.Errorf("--url %w", err), Hint: config.PostgresForm}
 		}
-		return &config.Config{Postgres: config.Postgres{URL: m.url}}, false, nil
+		return &config.Config{Postgres: config.Postgres{URL: m.url}, Waits: waits}, false, nil
 	}
-	cfg, origins, err := m.settings.load(cmd)
+	cfg, origins, err := m.settings.load(cmd, waits)
 	if err != nil {
 		return nil, false, err
 	}
@@ -109,7 +109,7 @@ func (m *migrateCmd) newUpCmd() *cobra.Command {
 		if !slices.Contains([]string{"", migrations.Daily, migrations.Hourly}, *partition) {
 			return usage(fmt.Sprintf("migrate up: unknown --partition %q", *partition), migrations.Daily+" or "+migrations.Hourly)
 		}
-		cfg, spatial, err := m.target(cmd)
+		cfg, spatial, err := m.target(cmd, pgsession.Unlimited())
 		if err != nil {
 			return err
 		}
@@ -201,12 +201,14 @@ func (m *migrateCmd) newStatusCmd() *cobra.Command {
 	}
 	asJSON := addJSON(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		cfg, _, err := m.target(cmd)
+		cfg, _, err := m.target(cmd, pgsession.Long())
 		if err != nil {
 			return err
 		}
 		m.warnOfSchema()
-		list, err := loggedIn(cmd.Context(), cfg, migrations.List)
+		list, err := loggedIn(cmd.Context(), cfg, func(ctx context.Context, url string) ([]migrations.Status, error) {
+			return migrations.List(ctx, url, cfg.Waits)
+		})
 		if err != nil {
 			return explainMigration(err)
 		}

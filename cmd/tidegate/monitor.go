@@ -17,6 +17,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/operate/monitor"
 	"github.com/tidegate-cdc/tidegate/internal/operate/status"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/alert"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
@@ -51,7 +52,7 @@ func newMonitorCmd(s *settings) *cobra.Command {
 	tests := cmd.Flags().Bool("test-notify", false, "post one message to monitor.notify_url, and exit")
 	asJSON := addJSON(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		cfg, _, err := s.load(cmd)
+		cfg, _, err := s.load(cmd, waitsIf(!*once, pgsession.Unlimited()))
 		if err != nil {
 			return err
 		}

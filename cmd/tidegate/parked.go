@@ -17,6 +17,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/operate/render"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/natsuser"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
@@ -50,8 +51,8 @@ type parked struct {
 
 // withParked reads the parked rows of the configured source and calls do.
 // The connection is closed when do returns. PostgreSQL is not needed.
-func (s *settings) withParked(cmd *cobra.Command, do func(context.Context, *parked) error) error {
-	cfg, _, err := s.load(cmd)
+func (s *settings) withParked(cmd *cobra.Command, waits pgsession.Waits, do func(context.Context, *parked) error) error {
+	cfg, _, err := s.load(cmd, waits)
 	if err != nil {
 		return err
 	}
@@ -156,7 +157,7 @@ func newParkedListCmd(s *settings) *cobra.Command {
 				return usage(fmt.Sprintf("--state %q is unknown", state), "one of "+strings.Join(known, ", "))
 			}
 		}
-		return s.withParked(cmd, func(_ context.Context, p *parked) error {
+		return s.withParked(cmd, pgsession.Long(), func(_ context.Context, p *parked) error {
 			chosen := f.choose(p.rows, *states...)
 			if *asJSON {
 				return printParkedJSON(cmd.OutOrStdout(), chosen, int(*limit))

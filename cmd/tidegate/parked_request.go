@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
@@ -96,7 +97,7 @@ func (r *parkedRequest) addTo(s *settings, cmd *cobra.Command) *cobra.Command {
 			return err
 		}
 
-		return s.withParked(cmd, func(ctx context.Context, p *parked) error {
+		return s.withParked(cmd, waitsIf(r.yes, pgsession.Unlimited()), func(ctx context.Context, p *parked) error {
 			rows, err := r.choose(p, args)
 			if err != nil {
 				return err

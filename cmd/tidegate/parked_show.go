@@ -9,6 +9,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/operate/render"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 )
@@ -35,7 +36,7 @@ func newParkedShowCmd(s *settings) *cobra.Command {
 	full := cmd.Flags().Bool("full", false, "print whole values")
 	asJSON := addJSON(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		return s.withParked(cmd, func(ctx context.Context, p *parked) error {
+		return s.withParked(cmd, pgsession.Long(), func(ctx context.Context, p *parked) error {
 			r, err := p.find(args[0])
 			if err != nil {
 				return err

@@ -15,6 +15,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/operate/recovery"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
@@ -55,7 +56,7 @@ func newRecoverCmd(s *settings) *cobra.Command {
 		if o.All && o.Dismiss {
 			return usage("recover: --all and --dismiss contradict each other", "leave one out")
 		}
-		cfg, _, err := s.load(cmd)
+		cfg, _, err := s.load(cmd, waitsIf(*yes, pgsession.Watched()))
 		if err != nil {
 			return err
 		}
@@ -63,7 +64,7 @@ func newRecoverCmd(s *settings) *cobra.Command {
 		if os.Getenv("GOGC") == "" {
 			debug.SetGCPercent(60) // it often runs beside a bridge, in the memory that the bridge leaves
 		}
-		return verify.WithinConnectionLimit(cmd.Context(), cfg, func(ctx context.Context) error {
+		return verify.WithinConnectionLimit(cmd.Context(), cfg, func(ctx context.Context, cfg *config.Config) error {
 			return runRecovery(ctx, cmd, s, cfg, o, *yes)
 		})
 	}

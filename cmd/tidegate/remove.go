@@ -15,6 +15,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/operate/remove"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 	"github.com/tidegate-cdc/tidegate/internal/text/units"
@@ -55,7 +56,7 @@ func newRemoveCmd(s *settings) *cobra.Command {
 	addJSON(cmd)
 
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		cfg, _, err := s.load(cmd)
+		cfg, _, err := s.load(cmd, waitsIf(*yes, pgsession.Watched()))
 		switch {
 		case err != nil:
 			return err

@@ -14,6 +14,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/oldrows"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/start"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
+	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 	"github.com/tidegate-cdc/tidegate/internal/text/units"
@@ -65,20 +67,21 @@ func newReplayCmd(s *settings) *cobra.Command {
 	f.json = addJSON(cmd)
 
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		cfg, _, err := s.load(cmd)
+		cfg, _, err := s.load(cmd, waitsIf(!f.dryRun, pgsession.Watched()))
 		if err != nil {
 			return err
 		}
 		limitMemory(cfg)
-		v, err := verify.New(cfg, s.logger(cmd, cfg.Log))
-		if err != nil {
-			return err
+		replay := func(ctx context.Context, cfg *config.Config) error {
+			v, err := verify.New(cfg, s.logger(cmd, cfg.Log))
+			if err != nil {
+				return err
+			}
+			defer v.Close()
+			return f.replay(ctx, cmd, v)
 		}
-		defer v.Close()
-
-		replay := func(ctx context.Context) error { return f.replay(ctx, cmd, v) }
 		if f.follow { // a bridge waits for connections
-			return replay(cmd.Context())
+			return replay(cmd.Context(), cfg)
 		}
 		return verify.WithinConnectionLimit(cmd.Context(), cfg, replay)
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/service"
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 )
 
 func newRunCmd(s *settings) *cobra.Command {
@@ -25,7 +26,7 @@ func newRunCmd(s *settings) *cobra.Command {
 	}
 	s.addFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		cfg, _, err := s.load(cmd)
+		cfg, _, err := s.load(cmd, pgsession.Unlimited())
 		if err != nil {
 			return err
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/verify"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 )
 
@@ -22,11 +23,9 @@ type settings struct {
 	progress  *screen.Progress
 }
 
-// begin prepares the context and the output of a command. It runs after Args and before RunE. With --json, s.out discards everything, so a command
+// begin prepares the output of a command. It runs after Args and before RunE. With --json, s.out discards everything, so a command
 // may print its text in any case.
 func (s *settings) begin(cmd *cobra.Command) {
-	cmd.SetContext(limitWaits(cmd))
-
 	text := cmd.OutOrStdout()
 	s.json, _ = cmd.Flags().GetBool("json") // false without that flag
 	if s.json {
@@ -82,9 +81,11 @@ func (s *settings) addFileFlag(cmd *cobra.Command) {
 }
 
 // load reads the configuration, and logs doubtful values. The command must have the configuration's flags.
-func (s *settings) load(cmd *cobra.Command) (*config.Config, *config.Origins, error) {
+// waits applies to every connection that is opened with the result.
+func (s *settings) load(cmd *cobra.Command, waits pgsession.Waits) (*config.Config, *config.Origins, error) {
 	cfg, origins, err := s.read(cmd)
 	if err == nil {
+		cfg.Waits = waits
 		log := s.logger(cmd, cfg.Log)
 		for _, p := range origins.Doubts() {
 			log.Warn("doubtful configuration value", "key", p.Key, "origin", p.Origin, "reason", p.Reason, "hint", p.Hint)
@@ -93,7 +94,7 @@ func (s *settings) load(cmd *cobra.Command) (*config.Config, *config.Origins, er
 	return cfg, origins, err
 }
 
-// read is load without the log.
+// read is load without the log and the waits, for a command that connects to nothing.
 func (s *settings) read(cmd *cobra.Command) (*config.Config, *config.Origins, error) {
 	var cfg *config.Config
 	var origins *config.Origins
@@ -120,8 +121,8 @@ func newLogger(w io.Writer, c config.Log) *slog.Logger {
 }
 
 // withVerifier creates a verifier from the configuration, passes it to do, and closes it.
-func (s *settings) withVerifier(cmd *cobra.Command, do func(*verify.Verifier) error) error {
-	cfg, _, err := s.load(cmd)
+func (s *settings) withVerifier(cmd *cobra.Command, waits pgsession.Waits, do func(*verify.Verifier) error) error {
+	cfg, _, err := s.load(cmd, waits)
 	if err != nil {
 		return err
 	}

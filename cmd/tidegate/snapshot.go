@@ -11,6 +11,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/operate/snapshot"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 	"github.com/tidegate-cdc/tidegate/internal/text/units"
@@ -58,7 +59,7 @@ func newSnapshotCmd(s *settings) *cobra.Command {
 			q.box, _ = boxNumbers(*bbox)
 		}
 
-		cfg, _, err := s.load(cmd)
+		cfg, _, err := s.load(cmd, pgsession.Unlimited())
 		if err != nil {
 			return err
 		}

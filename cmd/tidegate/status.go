@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/operate/status"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
@@ -40,7 +41,7 @@ func newStatusCmd(s *settings) *cobra.Command {
 	addJSON(cmd)
 
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		cfg, _, err := s.load(cmd)
+		cfg, _, err := s.load(cmd, pgsession.Brief())
 		if err != nil {
 			return err
 		}

@@ -16,8 +16,10 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/verify"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
+	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
@@ -81,7 +83,7 @@ func newVerifyCmd(s *settings) *cobra.Command {
 	f.json = addJSON(cmd)
 
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return s.withVerifier(cmd, func(v *verify.Verifier) error {
+		return s.withVerifier(cmd, waitsIf(f.repair, pgsession.Watched()), func(v *verify.Verifier) error {
 			window, err := f.chosen(time.Now(), v.Source.Outboxes)
 			if err != nil {
 				return err
@@ -90,7 +92,8 @@ func newVerifyCmd(s *settings) *cobra.Command {
 				return err
 			}
 			f.checkZones(cmd.Context(), v)
-			return verify.WithinConnectionLimit(cmd.Context(), v.Source.Config, func(ctx context.Context) error {
+			return verify.WithinConnectionLimit(cmd.Context(), v.Source.Config, func(ctx context.Context, cfg *config.Config) error {
+				v.Source = v.Source.With(cfg)
 				return f.verify(ctx, cmd, v, window)
 			})
 		})

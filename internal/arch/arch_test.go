@@ -146,13 +146,13 @@ func checkImports(t *testing.T, files []*file, pkg string, bans []ban) {
 var private = map[string][]string{
 	"slot": {
 		"internal/pg/pgsession", "internal/pg/charset", "internal/pg/pgcatalog", "internal/pg/invalidation", "internal/pg/pgrole", "internal/pg/privilege", "internal/incident", "internal/pg/pgquote",
-		"internal/text/pinned", "internal/pg/rowlimit", "internal/process/waitlimit", "internal/retry", "internal/pg/pgerr",
+		"internal/text/pinned", "internal/pg/rowlimit", "internal/retry", "internal/pg/pgerr",
 		"internal/process/certfault",
 		"internal/pg/slotlock", "internal/process/rawio", "internal/pg/wire",
 	},
 	"publish": {
-		"internal/text/exactjson", "internal/process/natsdial", "internal/incident", "internal/text/shquote",
-		"internal/text/pinned", "internal/process/natsreply", "internal/process/waitlimit", "internal/retry",
+		"internal/text/exactjson", "internal/incident", "internal/text/shquote",
+		"internal/text/pinned", "internal/process/natsreply", "internal/retry",
 		"internal/process/natsfault", "internal/process/certfault", "internal/process/natsuser", "internal/process/natstier",
 		"internal/text/wildcard", "internal/process/natspull", "internal/process/rawio",
 	},

@@ -128,6 +128,7 @@ func (f *file) localName(path string) string {
 		if spec.Name != nil {
 			return spec.Name.Name
 		}
+		path = strings.TrimSuffix(strings.TrimSuffix(path, "/v5"), ".go") // pgx and nats
 		return path[strings.LastIndexByte(path, '/')+1:]
 	}
 	return ""

@@ -37,7 +37,7 @@ var readsText = map[string][]string{
 		"internal/operate/detect/feature.go stem", "internal/operate/detect/names.go", "internal/operate/detect/secrets.go",
 	},
 	"a command, a key or another name that is public or stored": {
-		"cmd/tidegate/migrate.go printMigrations", "cmd/tidegate/waitlimit.go limitWaits",
+		"cmd/tidegate/migrate.go printMigrations",
 		"cmd/tidegate/status_text.go declarations",
 		"internal/config/show.go shown", "internal/operate/maintain/attached.go requireSent", "internal/condition/finding.go Next",
 		"internal/process/health/metrics.go label", "internal/state/parking/content.go Incomplete",

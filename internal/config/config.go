@@ -6,11 +6,14 @@ package config
 
 import (
 	"cmp"
+	"context"
 	"maps"
+	"net"
 	"slices"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
 	"github.com/tidegate-cdc/tidegate/router"
 )
@@ -33,7 +36,26 @@ type Config struct {
 	HTTP      HTTP      `key:"http"`
 	Log       Log       `key:"log"`
 
+	// Waits is chosen by the command. It is no key.
+	Waits pgsession.Waits
+	// DialNATS, unless nil, replaces TCP for the connections to NATS. Tests set it.
+	DialNATS func(network, address string) (net.Conn, error)
+
 	credentials *credentials // nil unless Load has made the Config; copies share it
+}
+
+// With returns a copy of c with other waits.
+func (c *Config) With(waits pgsession.Waits) *Config {
+	own := *c
+	own.Waits = waits
+	return &own
+}
+
+// WhileAnswered is pgsession.Waits.WhileAnswered for the connections that are opened with the returned configuration.
+func (c *Config) WhileAnswered(ctx context.Context, limit time.Duration) (context.Context, *Config, context.CancelFunc) {
+	c = c.With(c.Waits.Listening())
+	ctx, cancel := c.Waits.WhileAnswered(ctx, limit)
+	return ctx, c, cancel
 }
 
 // Source is the database whose outboxes are published. If Name is not given, Load uses the name of the database.

@@ -15,7 +15,6 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/login"
 )
@@ -38,25 +37,24 @@ type credentials struct {
 // Login calls connect with the current form of url, which is one of the URLs in c.Postgres. See login.Postgres.Do.
 // It records the outcome for ConnectionFaults and Supervise. A failure of lookup_url counts for neither.
 func (c *Config) Login(ctx context.Context, url string, connect func(url string) error) error {
+	return c.logIn(ctx, url, url, connect)
+}
+
+// ReplicationLogin is Login for replication, which a server may refuse although it accepts the same login for SQL.
+func (c *Config) ReplicationLogin(ctx context.Context, url string, connect func(url string) error) error {
+	return c.logIn(ctx, "replication "+url, url, connect)
+}
+
+// logIn is Login, and records the outcome under name.
+func (c *Config) logIn(ctx context.Context, name, url string, connect func(url string) error) error {
 	if c.credentials == nil {
 		return connect(url)
 	}
 
-	name := url
-	if pgsession.IsForReplication(ctx) {
-		name = "replication " + url
-	}
-	attempt := func() error {
-		return c.credentials.postgres.Do(ctx, name, func() login.Credentials { return c.currentPostgres(url) }, connect)
-	}
-
-	var err error
+	err := c.credentials.postgres.Do(ctx, name, func() login.Credentials { return c.currentPostgres(url) }, connect)
 	isPrimary := url == c.Postgres.URL || url == c.Postgres.ReplicationURL // the primary stands in for lookup_url
 	if isPrimary {
-		err = login.WaitForRoom(ctx, name, attempt)
 		c.credentials.toPostgres.Record(name, err)
-	} else {
-		err = attempt()
 	}
 
 	isRefusal := err != nil && login.NeedsSecret(err)

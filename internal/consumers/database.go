@@ -52,7 +52,7 @@ const inspectSQL = `SELECT extract(epoch FROM pg_postmaster_start_time()) || cur
 func (r *Reader) Connect(ctx context.Context) (open []*Database, unseen []Unseen) {
 	var configs []slot.Config
 	for _, url := range r.URLs {
-		configs = append(configs, slot.Config{URL: url, Slot: r.Source.Slot.Slot, Logger: r.Source.Log})
+		configs = append(configs, slot.Config{URL: url, Slot: r.Source.Slot.Slot, Waits: r.Source.Slot.Waits, Logger: r.Source.Log})
 	}
 	unseen = []Unseen{}
 	for i, c := range append(configs, r.Source.Slot) {

@@ -131,7 +131,7 @@ func attempts(c *pgx.ConnConfig) []*pgconn.FallbackConfig {
 func standbySlot(ctx context.Context, c *pgx.ConnConfig, ours *slot.Server, name string) (*StandbySlot, error) {
 	ctx, cancel := context.WithTimeout(ctx, standbyTimeout)
 	defer cancel()
-	conn, err := pgx.ConnectConfig(ctx, c)
+	conn, err := pgsession.Reopen(ctx, c)
 	if err != nil {
 		return nil, pgsession.Decisive(err)
 	}

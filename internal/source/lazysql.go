@@ -12,10 +12,18 @@ type LazySQL struct {
 	source  *Source
 	purpose string
 	conn    *pgx.Conn
+	// unwatched leaves the Silence of the source out.
+	unwatched bool
 }
 
 // LazySQL returns a connection that is not open yet. purpose becomes a part of its application_name.
 func (s *Source) LazySQL(purpose string) LazySQL { return LazySQL{source: s, purpose: purpose} }
+
+// UnwatchedSQL is LazySQL without the Silence of the source. It is for the work beside a running session, whose statements have timeouts of
+// their own.
+func (s *Source) UnwatchedSQL(purpose string) LazySQL {
+	return LazySQL{source: s, purpose: purpose, unwatched: true}
+}
 
 // GuardPurpose names the session that a bridge keeps even while it waits. tidegate remove looks for it.
 func (s *Source) GuardPurpose() string { return "bridge_" + s.Config.Source.Name }
@@ -27,8 +35,12 @@ func (l *LazySQL) Conn(ctx context.Context) (*pgx.Conn, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, AnswerTimeout)
 	defer cancel()
+	src := *l.source
+	if l.unwatched {
+		src.Slot.Waits.Silence = nil
+	}
 	var err error
-	l.conn, err = l.source.ConnectSQL(ctx, l.purpose)
+	l.conn, err = src.ConnectSQL(ctx, l.purpose)
 	return l.conn, err
 }
 

@@ -31,7 +31,7 @@ func (s *Source) NewLookup(maxPayload int) (l *lookup.Lookup, err error) {
 		if l != nil {
 			continue
 		}
-		if l, err = lookup.New(s.Config.Postgres.Lookup(), s.Config.Postgres.LookupURL, s.Config.Login, s.Log); err != nil {
+		if l, err = lookup.New(s.Config.Postgres.Lookup(), s.Config.Postgres.LookupURL, s.Config.Login, s.Config.Waits, s.Log); err != nil {
 			return nil, &exitcode.Error{Code: exitcode.Usage, Err: err, Hint: "check postgres.lookup_url"}
 		}
 	}
@@ -42,7 +42,7 @@ func (s *Source) NewLookup(maxPayload int) (l *lookup.Lookup, err error) {
 // It asks for the made-up id 0, on connections of its own, and ignores whether that feature exists. If ctx ends during retries, the
 // error is that of the last attempt.
 func TryLookup(ctx context.Context, cfg *config.Config, t *lookup.Table) (away string, err error) {
-	l, err := lookup.New(cfg.Postgres.Lookup(), cfg.Postgres.LookupURL, cfg.Login, slog.New(slog.DiscardHandler))
+	l, err := lookup.New(cfg.Postgres.Lookup(), cfg.Postgres.LookupURL, cfg.Login, cfg.Waits, slog.New(slog.DiscardHandler))
 	if err != nil {
 		return "", err
 	}
@@ -59,7 +59,7 @@ const sampleBytes = 1 << 20
 
 // LookUpSample returns the geometries of a few features, without versions and properties. It asks the primary, on a connection of its own.
 func LookUpSample(ctx context.Context, cfg *config.Config, t *lookup.Table, ids []string) ([]*lookup.Row, error) {
-	l, err := lookup.New(cfg.Postgres.Lookup(), "", cfg.Login, slog.New(slog.DiscardHandler))
+	l, err := lookup.New(cfg.Postgres.Lookup(), "", cfg.Login, cfg.Waits, slog.New(slog.DiscardHandler))
 	if err != nil {
 		return nil, err
 	}

@@ -9,6 +9,7 @@ import (
 	"hash/crc32"
 	"log/slog"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -122,10 +123,18 @@ func New(cfg *config.Config, log *slog.Logger) (*Source, error) {
 	return s, nil
 }
 
+// With returns a copy of s that connects as cfg says, which differs from s.Config only in its waits. Both share their outboxes.
+func (s *Source) With(cfg *config.Config) *Source {
+	own := *s
+	own.Config, own.Slot.Waits = cfg, cfg.Waits
+	return &own
+}
+
 // SlotConfig returns how to connect to the slot. The tables are not set.
 func SlotConfig(cfg *config.Config, log *slog.Logger) slot.Config {
 	return slot.Config{
-		URL: cfg.Postgres.URL, ReplicationURL: cfg.Postgres.ReplicationURL, Login: cfg.Login,
+		URL: cfg.Postgres.URL, ReplicationURL: cfg.Postgres.ReplicationURL,
+		Login: cfg.Login, ReplicationLogin: cfg.ReplicationLogin, Waits: cfg.Waits,
 		Slot: cfg.Slot.Name, Publication: cfg.Slot.Publication,
 		MaxRow: int(cfg.Publish.MaxRow), Failover: cfg.Slot.Failover, Logger: log,
 	}
@@ -211,6 +220,7 @@ func (s *Source) NATSConfig() publish.Config {
 		Name: "tidegate " + s.Config.Source.Name, URL: n.URL, Context: n.Context,
 		CredsFile: n.CredsFile, NKeyFile: n.NKeyFile, User: n.User, Password: n.Password, Token: n.Token,
 		TLS: publish.TLS(n.TLS), InboxPrefix: n.InboxPrefix, Domain: n.JetStreamDomain, Current: s.NATSConfig,
+		Patience: s.Config.Waits.Answer, Dial: s.Config.DialNATS,
 		Streams: streams, Bounds: s.bounded, CheckpointsMaxBytes: n.CheckpointsMaxBytes, ParkedMaxBytes: s.Config.Park.MaxBytes,
 	}
 }
@@ -227,6 +237,12 @@ func (s *Source) DialNATS(ctx context.Context, h publish.Hooks) (*publish.Conn, 
 // DialFencedNATS is DialNATS for a bridge, with a publish.Config.Fence. It always fails if the user may not read replies.
 func (s *Source) DialFencedNATS(ctx context.Context, h publish.Hooks, fence func() error) (*publish.Conn, error) {
 	return s.dialAndCheck(ctx, h, fence, natsuser.BridgeIsRefused)
+}
+
+// CountAnswers lets WhileAnswered see the answers of NATS. conn must have no lasting subscription, whose messages would hide a silence.
+func (s *Source) CountAnswers(conn *publish.Conn) {
+	received := &conn.NATS().InMsgs // Stats takes a lock, which a write to a silent server holds
+	s.Config.Waits.Count(func() uint64 { return atomic.LoadUint64(received) })
 }
 
 // TryNATS makes one attempt to connect with the present credentials. Its failure does not count as a refused login of this process.

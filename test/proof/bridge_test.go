@@ -18,7 +18,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/service"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/drift"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
-	"github.com/tidegate-cdc/tidegate/internal/process/natsdial"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/inprocess"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -90,17 +89,17 @@ func (c tappedConn) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
-// beforeStreamInfo returns a context whose connections to NATS call a function whenever they are about to ask for the stream's state.
-func beforeStreamInfo(ctx context.Context, call func()) context.Context {
+// beforeStreamInfo makes the connections to NATS of later configurations call a function whenever they are about to ask for the stream's state.
+func (s *scene) beforeStreamInfo(call func()) {
 	writing := func(data []byte) {
 		if bytes.Contains(data, []byte("$JS.API.STREAM.INFO.OUTBOX")) {
 			call()
 		}
 	}
-	return natsdial.With(ctx, func(network, address string) (net.Conn, error) {
+	s.dialNATS = func(network, address string) (net.Conn, error) {
 		conn, err := net.Dial(network, address)
 		return tappedConn{conn, writing}, err
-	})
+	}
 }
 
 // The stream is purged after it has stored the row, just before the poller next asks for its state.
@@ -111,7 +110,7 @@ func TestARowThatTheStreamHasJustLostIsNotMarked(t *testing.T) {
 	lose := sync.OnceFunc(func() { _ = stream.Purge(t.Context()) })
 	ctx, cancel := context.WithTimeout(t.Context(), testkit.Patience(timeout/3))
 	defer cancel()
-	ctx = beforeStreamInfo(ctx, func() {
+	s.beforeStreamInfo(func() {
 		if info, err := stream.Info(t.Context()); err == nil && info.State.Msgs > 0 {
 			lose()
 		}
@@ -148,7 +147,7 @@ func TestAPurgeWithinABatchIsNoticedAndRemembered(t *testing.T) {
 	kept := s.readUpTo + 2
 	ctx, cancel := context.WithTimeout(t.Context(), testkit.Patience(timeout/3))
 	defer cancel()
-	ctx = beforeStreamInfo(ctx, func() {
+	s.beforeStreamInfo(func() {
 		if _, err := stream.GetMsg(t.Context(), kept); err == nil {
 			_ = stream.Purge(t.Context(), jetstream.WithPurgeSequence(kept))
 		}

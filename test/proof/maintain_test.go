@@ -260,10 +260,10 @@ func TestMaintainKeepsARowThatIsRequeuedWhileItSearchesTheStream(t *testing.T) {
 		insertSQL("meanwhile", "'2020-06-01'")+insertSQL("before", old)+"UPDATE outbox SET status = 'SENT'")
 	s.runBridge()
 	s.exec("UPDATE outbox SET status = 'NEW' WHERE id = 'before'")
+	s.beforeStreamInfo(sync.OnceFunc(func() { s.exec("UPDATE outbox SET status = 'NEW' WHERE id = 'meanwhile'") }))
 	m := s.maintainer()
 	m.Source.Config.Slot.VerifyInterval = 0 // so that nothing else reads the stream
-	requeue := sync.OnceFunc(func() { s.exec("UPDATE outbox SET status = 'NEW' WHERE id = 'meanwhile'") })
-	_, err := m.Run(beforeStreamInfo(t.Context(), requeue))
+	_, err := m.Run(t.Context())
 	s.must(err)
 	s.wantRows("before meanwhile")
 }

@@ -23,9 +23,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/operate/recovery"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
-	"github.com/tidegate-cdc/tidegate/internal/process/natsdial"
-	"github.com/tidegate-cdc/tidegate/internal/process/waitlimit"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
@@ -131,7 +130,7 @@ func (c meteredConn) Read(p []byte) (int, error) {
 	return n, err
 }
 
-func (s *tenants) meter() (context.Context, *meter) {
+func (s *tenants) meter() *meter {
 	m := &meter{costs: map[string]cost{}}
 	proxy, through := testkit.ProxyURL(s.T, s.url)
 	proxy.BeforeSending(func(data []byte) {
@@ -140,10 +139,11 @@ func (s *tenants) meter() (context.Context, *meter) {
 		}
 	})
 	s.url = through
-	return natsdial.With(s.Context(), func(network, address string) (net.Conn, error) {
+	s.dialNATS = func(network, address string) (net.Conn, error) {
 		conn, err := net.Dial(network, address)
 		return meteredConn{conn, m}, err
-	}), m
+	}
+	return m
 }
 
 func (m *meter) measure(what string, do func()) {
@@ -156,7 +156,7 @@ func (m *meter) measure(what string, do func()) {
 
 // costs returns what the watchers and the commands cost, by name.
 func (s *tenants) costs() map[string]cost {
-	ctx, m := s.meter()
+	ctx, m := s.Context(), s.meter()
 	rows := int64(2 * len(s.tables))
 	src, sql, conn := s.connect(ctx)
 	count := func() {
@@ -295,7 +295,8 @@ func TestACommandGoesOnWithTheOutboxesThatItCanRead(t *testing.T) {
 	forBothKinds(t, func(t *testing.T, kind string) {
 		s := newTenants(t, kind, 6)
 		s.spoil()
-		ctx := waitlimit.Limits{Lock: 100 * time.Millisecond, Answer: timeout}.With(t.Context())
+		ctx := t.Context()
+		s.waits = pgsession.Waits{Lock: 100 * time.Millisecond, Answer: timeout}
 		spoilt := "public.t1 public.t2 public.t3 public.t4 public.t5"
 
 		s.asLimited(func() {

@@ -5,6 +5,7 @@ package proof_test
 import (
 	"fmt"
 	"log/slog"
+	"net"
 	"slices"
 	"strings"
 	"testing"
@@ -17,6 +18,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/inprocess"
@@ -47,6 +49,10 @@ const (
 
 // scene is a source with servers of its own. The id of each row is a word.
 type scene struct {
+	// waits and dialNATS go into each later configuration.
+	waits    pgsession.Waits
+	dialNATS func(network, address string) (net.Conn, error)
+
 	*testing.T
 	kind string
 	pg   *testkit.PG
@@ -114,7 +120,9 @@ retention: {keep: 1h, batch: 2}
 	if s.kind == withSlot {
 		text += "slot: {snapshot: " + s.snapshot + ", verify_interval: 1h}"
 	}
-	return inprocess.Load(s.T, text, nil)
+	cfg := inprocess.Load(s.T, text, nil)
+	cfg.Waits, cfg.DialNATS = s.waits, s.dialNATS
+	return cfg
 }
 
 func (s *scene) log() *slog.Logger { return slog.New(slog.NewTextHandler(s.Output(), nil)) }

@@ -47,7 +47,11 @@ type Reader struct {
 
 // NewReader returns a Reader. The caller closes its SQL.
 func NewReader(r *instance.Resources) *Reader {
-	return &Reader{res: r, SQL: r.Source.LazySQL("parked"), tables: map[*event.Table]*event.Binding{}}
+	sql := r.Source.UnwatchedSQL("parked")
+	if r.Source.Polls() { // all connections of a poller are watched
+		sql = r.Source.LazySQL("parked")
+	}
+	return &Reader{res: r, SQL: sql, tables: map[*event.Table]*event.Binding{}}
 }
 
 // missingDefault returns a column of the table that is mapped by its default name and was not parked, or "". Without it, the row would

@@ -3,8 +3,6 @@ package fitness
 import (
 	"context"
 	"encoding/json"
-	"net"
-	"net/url"
 	"sync"
 	"time"
 
@@ -62,7 +60,7 @@ func visitAll(nc *nats.Conn) map[string]bool {
 
 	for _, address := range nc.Servers() {
 		visits.Go(func() {
-			other, err := visit(nc, address)
+			other, err := publish.Visit(nc, address, visitTimeout)
 			if err != nil {
 				return
 			}
@@ -87,7 +85,7 @@ func rollCall(ctx context.Context, nc *nats.Conn, seen map[string]bool) {
 	defer cancel()
 
 	// A connection of its own keeps a denial from counting as a permission that nc lacks.
-	own, err := visit(nc, nc.ConnectedUrl())
+	own, err := publish.Visit(nc, nc.ConnectedUrl(), visitTimeout)
 	if err != nil {
 		return
 	}
@@ -122,35 +120,4 @@ func rollCall(ctx context.Context, nc *nats.Conn, seen map[string]bool) {
 			seen[server.ID] = true
 		}
 	}
-}
-
-// visit connects to a server as nc has.
-func visit(nc *nats.Conn, address string) (*nats.Conn, error) {
-	first, err := url.Parse(nc.ConnectedUrl())
-	if err != nil {
-		return nil, err
-	}
-	peer, err := url.Parse(address)
-	if err != nil {
-		return nil, err
-	}
-	if peer.Host == "" { // the client would take its default address
-		return nil, nats.ErrDisconnected
-	}
-	peer.User = first.User
-
-	o := nc.Opts
-	options := nats.Options{
-		Url: peer.String(), Name: o.Name, Timeout: visitTimeout, ProxyPath: o.ProxyPath,
-		User: o.User, Password: o.Password, UserInfo: o.UserInfo, Token: o.Token, TokenHandler: o.TokenHandler,
-		UserJWT: o.UserJWT, Nkey: o.Nkey, SignatureCB: o.SignatureCB,
-		Secure: o.Secure, TLSConfig: o.TLSConfig.Clone(), TLSCertCB: o.TLSCertCB, RootCAsCB: o.RootCAsCB, TLSHandshakeFirst: o.TLSHandshakeFirst,
-		IgnoreDiscoveredServers: true,
-	}
-
-	byIP := net.ParseIP(peer.Hostname()) != nil
-	if byIP && options.TLSConfig != nil && options.TLSConfig.ServerName == "" { // servers announce addresses that their certificates do not have
-		options.TLSConfig.ServerName = first.Hostname()
-	}
-	return options.Connect()
 }

@@ -1,31 +1,31 @@
 package instance
 
 import (
-	"context"
-
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 )
 
-// WatchSilence returns a context whose new connections to PostgreSQL do not wait for an answer that was lost: see pgsession.Silence.
+// WatchSilence keeps the connections of r.Source from waiting for an answer that was lost: see pgsession.Silence. Call it before r is used.
 // While the server cannot tell a lost answer from a slow statement, the wait goes on, and is a problem in the health report.
-func (r *Resources) WatchSilence(ctx context.Context) context.Context {
-	return pgsession.WatchSilence(ctx, func(why string) {
+// With a slot, these connections belong to the start. No outbox is published meanwhile, so a long wait for a lock is a problem too.
+func (r *Resources) WatchSilence() {
+	waits := r.Config.Waits
+	waits.Silence = pgsession.Watched().Silence
+	waits.Silence.Unknown = r.reportWait("a statement has no answer yet, and whether PostgreSQL is working on it is unknown: ", "")
+	if !r.Source.Polls() {
+		waits.Silence.Locked = r.reportWait("the start is waiting for a lock: ", "; "+pgsession.UnlockAdvice)
+	}
+	r.Config = r.Config.With(waits)
+	*r.Source = *r.Source.With(r.Config)
+}
+
+// reportWait returns a function that reports the reason of a wait between two texts. The reason "" ends the problem.
+func (r *Resources) reportWait(before, after string) func(why string) {
+	return func(why string) {
 		if why == "" {
 			r.Health.Clear(health.ProblemPostgres)
 			return
 		}
-		r.Health.Report(health.ProblemPostgres, "a statement has no answer yet, and whether PostgreSQL is working on it is unknown: "+why)
-	})
-}
-
-// WatchStart is WatchSilence for the start of a source with a slot. No outbox is published meanwhile, so a long wait for a lock is a problem too.
-func (r *Resources) WatchStart(ctx context.Context) context.Context {
-	return pgsession.NameLocks(r.WatchSilence(ctx), func(lock string) {
-		if lock == "" {
-			r.Health.Clear(health.ProblemPostgres)
-			return
-		}
-		r.Health.Report(health.ProblemPostgres, "the start is waiting for a lock: "+lock+"; "+pgsession.UnlockAdvice)
-	})
+		r.Health.Report(health.ProblemPostgres, before+why+after)
+	}
 }

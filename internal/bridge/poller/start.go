@@ -43,7 +43,6 @@ func NewStarter(res *instance.Resources) *Starter {
 
 // Run publishes without a slot until something fails. Other instances may do the same at the same time.
 func (s *Starter) Run(ctx context.Context) error {
-	ctx = s.res.WatchSilence(ctx)
 	if err := s.res.DialNATS(ctx); err != nil {
 		return err
 	}

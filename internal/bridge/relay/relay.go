@@ -39,6 +39,7 @@ func New(cfg *config.Config, log *slog.Logger) (*Relay, error) {
 		return nil, err
 	}
 	res := instance.NewResources(src)
+	res.WatchSilence()
 	res.Began = func() { res.HasRun.Store(true) }
 	return &Relay{Resources: res, withSlot: start.New(res), polling: poller.NewStarter(res)}, nil
 }

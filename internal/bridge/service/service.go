@@ -52,7 +52,7 @@ func New(cfg *config.Config, log *slog.Logger) (*Service, error) {
 		return nil, err
 	}
 	res := r.Resources
-	s := &Service{Resources: res, Relay: r, source: res.Source, config: res.Config, log: res.Log, health: res.Health, metrics: res.Metrics, link: res.Link}
+	s := &Service{Resources: res, Relay: r, source: res.Source, config: cfg, log: res.Log, health: res.Health, metrics: res.Metrics, link: res.Link}
 	s.lastReport.rounds = newRounds()
 	s.unsent.rounds = newRounds()
 

@@ -18,13 +18,16 @@ const briefTurn = 5 * time.Second
 
 // shareSQL makes the recurring checks use one connection. With polling they are rare, so it is open only while one of them runs.
 func (s *Service) shareSQL() {
+	connect := func(purpose string) func(context.Context) (*pgx.Conn, error) {
+		return func(ctx context.Context) (*pgx.Conn, error) {
+			return source.ConnectPrimary(ctx, source.SlotConfig(s.config, s.log), purpose)
+		}
+	}
 	if s.source.Polls() {
-		s.source.Shared = pgsession.NewBrief(func(ctx context.Context) (*pgx.Conn, error) { return s.source.ConnectSQL(ctx, "checks") }, briefTurn)
+		s.source.Shared = pgsession.NewBrief(connect("checks"), briefTurn)
 		return
 	}
-	s.source.Shared = pgsession.NewShared(func(ctx context.Context) (*pgx.Conn, error) {
-		return source.ConnectPrimary(ctx, source.SlotConfig(s.config, s.log), s.source.GuardPurpose())
-	}, sqlTurn)
+	s.source.Shared = pgsession.NewShared(connect(s.source.GuardPurpose()), sqlTurn)
 }
 
 // BeforeSession replaces the shared connection, because postgres.url may lead to another server by now.

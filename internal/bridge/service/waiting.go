@@ -25,7 +25,7 @@ func (s *Service) showWaitingPoller(ctx context.Context) {
 	if err != nil {
 		return
 	}
-	session := s.source.LazySQL(s.source.GuardPurpose())
+	session := s.source.UnwatchedSQL(s.source.GuardPurpose())
 	defer session.Close(ctx)
 	var counter polled.Counter
 	shown := s.metrics.Slot

@@ -14,8 +14,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgrole"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
-	"github.com/tidegate-cdc/tidegate/internal/process/login"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
@@ -23,10 +23,10 @@ import (
 const comparisonConnections = 2
 
 // WithinConnectionLimit runs a command that compares rows, and may publish them. If that gets too few connections to PostgreSQL, it ends within
-// a minute, with an *exitcode.Error that says how many it needs.
-func WithinConnectionLimit(ctx context.Context, cfg *config.Config, run func(context.Context) error) error {
-	err := login.UntilCrowded(ctx, run)
-	crowded, ok := errors.AsType[*login.CrowdedError](err)
+// a minute, with an *exitcode.Error that says how many it needs. run must connect with the configuration that it gets.
+func WithinConnectionLimit(ctx context.Context, cfg *config.Config, run func(context.Context, *config.Config) error) error {
+	err := cfg.Waits.UntilCrowded(ctx, func(ctx context.Context, waits pgsession.Waits) error { return run(ctx, cfg.With(waits)) })
+	crowded, ok := errors.AsType[*pgsession.CrowdedError](err)
 	if !ok {
 		return err
 	}
@@ -74,8 +74,8 @@ func readLimit(ctx context.Context, cfg *config.Config, query, name string) int 
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
 	limit := -1
-	_ = login.UntilCrowded(ctx, func(ctx context.Context) error { // the server may still count the command's connections
-		sql, err := source.ConnectPrimary(ctx, source.SlotConfig(cfg, slog.New(slog.DiscardHandler)), "setup")
+	_ = cfg.Waits.UntilCrowded(ctx, func(ctx context.Context, waits pgsession.Waits) error { // the server may still count the command's connections
+		sql, err := source.ConnectPrimary(ctx, source.SlotConfig(cfg.With(waits), slog.New(slog.DiscardHandler)), "setup")
 		if err != nil {
 			return err
 		}

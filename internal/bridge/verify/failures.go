@@ -11,7 +11,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
-	"github.com/tidegate-cdc/tidegate/internal/process/waitlimit"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -76,7 +76,7 @@ func (f *Failures) limitWait(ctx context.Context, src *source.Source, tx pgx.Tx)
 	if !f.isolates(src) {
 		return nil
 	}
-	f.patience.First = waitlimit.OrLong(ctx).Lock
+	f.patience.First = src.Config.Waits.Or(pgsession.Long()).Lock
 	_, err := tx.Exec(ctx, outboxsql.SetLocal(f.patience.Setting()))
 	return err
 }

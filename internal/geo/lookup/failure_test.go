@@ -12,6 +12,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/geo/lookup"
 	"github.com/tidegate-cdc/tidegate/internal/geometry"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
@@ -212,7 +213,7 @@ func standby(t *testing.T, pg *testkit.PG) {
 }
 
 func TestInvalidURLIsRefused(t *testing.T) {
-	if _, err := lookup.New("postgres://localhost:port/app", "", nil, nil); err == nil {
+	if _, err := lookup.New("postgres://localhost:port/app", "", nil, pgsession.Unlimited(), nil); err == nil {
 		t.Error("no error")
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/geo/lookup"
 	"github.com/tidegate-cdc/tidegate/internal/geometry"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
@@ -53,7 +54,7 @@ func (f *fixture) withTable(t testing.TB, columns string) *fixture {
 
 func open(t testing.TB, url string) *lookup.Lookup {
 	t.Helper()
-	l, err := lookup.New(url, "", nil, slog.New(slog.DiscardHandler))
+	l, err := lookup.New(url, "", nil, pgsession.Unlimited(), slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -28,7 +28,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/buffers"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
-	"github.com/tidegate-cdc/tidegate/internal/process/waitlimit"
 	"github.com/tidegate-cdc/tidegate/internal/text/pinned"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -116,12 +115,13 @@ type Lookup struct {
 // New returns a Lookup for connection strings or URLs in any form that pgconn reads. It does not connect. If first is not
 // empty, it is the server to ask before the primary: a standby, or the primary through another address.
 // login supplies credentials that may change. It may be nil.
-func New(primary, first string, login Login, log *slog.Logger) (*Lookup, error) {
-	l, err := newLookup(server{primary, login}, log)
+func New(primary, first string, login Login, waits pgsession.Waits, log *slog.Logger) (*Lookup, error) {
+	l, err := newLookup(server{primary, login, waits}, log)
 	if err != nil || first == "" {
 		return l, err
 	}
-	other, err := newLookup(server{first, login}, log)
+	waits.Crowding = nil // the primary stands in
+	other, err := newLookup(server{first, login, waits}, log)
 	if err != nil {
 		return nil, err
 	}
@@ -143,21 +143,24 @@ func newLookup(at server, log *slog.Logger) (*Lookup, error) {
 // Login supplies the current credentials, like slot.Config.Login.
 type Login func(ctx context.Context, url string, connect func(url string) error) error
 
-// server is where to connect, and how to log in.
+// server is where to connect, how to log in, and how long to wait.
 type server struct {
 	url   string
 	login Login
+	waits pgsession.Waits
 }
 
-// connect reads the URL and its files anew, and lets adjust change the settings.
-func (s server) connect(ctx context.Context, adjust func(*pgconn.Config)) (conn *pgconn.PgConn, err error) {
-	err = s.logIn(ctx, func(url string) error {
-		config, err := parseURL(url)
-		if err == nil {
-			adjust(config)
-			conn, err = pgconn.ConnectConfig(ctx, config)
-		}
-		return pgsession.Decisive(err)
+// connect reads the URL and its files anew. silence replaces that of s.waits.
+func (s server) connect(ctx context.Context, silence pgsession.Silence) (conn *pgconn.PgConn, err error) {
+	s.waits.Silence = &silence
+	err = s.waits.Crowding.WaitForRoom(ctx, s.url, func() error {
+		return s.logIn(ctx, func(url string) error {
+			config, err := parseURL(url)
+			if err == nil {
+				conn, err = s.waits.Open(ctx, config)
+			}
+			return pgsession.Decisive(err)
+		})
 	})
 	return conn, err
 }
@@ -237,7 +240,7 @@ func (l *Lookup) Batch(ctx context.Context, rows []*Row) error {
 // and properties reach room bytes, and at a row that is slow. The other rows may be changed too, and have to be passed again.
 //
 // It retries with backoff, without a time limit, while the server cannot be reached or a row's transaction is not visible. It returns only the
-// errors of ctx and *exitcode.Error. With the limits of package waitlimit, it also returns the error of a wait that has reached them.
+// errors of ctx and *exitcode.Error. If its waits are limited, it also returns the error of a wait that has reached them.
 func (l *Lookup) Next(ctx context.Context, rows []*Row, room int) (int, error) {
 	rows = rows[:min(len(rows), l.reach)]
 	if err := l.fillWithin(ctx, rows, max(room, 1)); err != nil {
@@ -333,7 +336,7 @@ func (l *Lookup) fillWithRetries(ctx context.Context, rows []*Row, room int) err
 			}
 			l.disconnect()
 			l.failure = &waitError{wait.Why, err}
-			if hasWaitedEnough(ctx, began, err) {
+			if hasWaitedEnough(l.server.waits, began, err) {
 				return l.failure
 			}
 			if before, _ := l.Waiting(); before != wait && pgsession.IsFull(err) {
@@ -350,12 +353,11 @@ func (l *Lookup) fillWithRetries(ctx context.Context, rows []*Row, room int) err
 }
 
 // hasWaitedEnough reports whether a command that only looks must stop retrying after an error.
-func hasWaitedEnough(ctx context.Context, began time.Time, err error) bool {
-	limits, limited := waitlimit.Of(ctx)
+func hasWaitedEnough(waits pgsession.Waits, began time.Time, err error) bool {
 	if pgerr.Is(err, pgerr.LockNotAvailable) {
-		return limited && time.Since(began) >= limits.Lock
+		return waits.Limited() && time.Since(began) >= waits.Lock
 	}
-	return limited && time.Since(began) >= limits.Answer
+	return waits.Limited() && time.Since(began) >= waits.Answer
 }
 
 // waitError says what a look-up has waited for, and wraps its last error.

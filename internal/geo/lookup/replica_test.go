@@ -15,6 +15,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/geo/lookup"
 	"github.com/tidegate-cdc/tidegate/internal/geometry"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
@@ -36,7 +37,7 @@ func newReplicaFixture(t *testing.T) *replicaFixture {
 		t.Fatal(err)
 	}
 	p.standby, p.control = standby.URL(config.Database), standby.URL("postgres")
-	p.lookup, err = lookup.New(p.url, p.standby, nil, slog.New(slog.NewTextHandler(&p.log, nil)))
+	p.lookup, err = lookup.New(p.url, p.standby, nil, pgsession.Unlimited(), slog.New(slog.NewTextHandler(&p.log, nil)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -190,7 +191,7 @@ func (p *replicaFixture) testPromotedStandbyIsNotAsked(t *testing.T) {
 func TestLookupURLMayPointToThePrimary(t *testing.T) {
 	f := newFixture(t, "id int PRIMARY KEY, version int, geom geometry")
 	f.exec("INSERT INTO features VALUES (1, 1, 'SRID=4326;POINT(1 1)')")
-	l, err := lookup.New(f.url, f.url, nil, slog.New(slog.DiscardHandler))
+	l, err := lookup.New(f.url, f.url, nil, pgsession.Unlimited(), slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}

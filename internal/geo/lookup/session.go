@@ -9,7 +9,6 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
-	"github.com/tidegate-cdc/tidegate/internal/process/waitlimit"
 )
 
 const (
@@ -66,12 +65,8 @@ func (l *Lookup) connect(ctx context.Context) (*session, error) {
 		prepared: make(map[form]string), readTime: make(map[statementKey]time.Duration),
 	}
 	silence := pgsession.Silence{After: l.silence, ProbeTimeout: probeTimeout, Login: l.server.logIn, Log: l.log}
-	if limits, limited := waitlimit.Of(ctx); limited {
-		silence.ProbeTimeout, silence.Impatient = limits.Answer, true
-	}
-	watch := func(config *pgconn.Config) { waitlimit.Count(ctx, silence.Watch(config)) }
 	var err error
-	if s.conn, err = l.server.connect(ctx, watch); err != nil {
+	if s.conn, err = l.server.connect(ctx, silence); err != nil {
 		return nil, classify("connect", err)
 	}
 	err = s.prepare(ctx)

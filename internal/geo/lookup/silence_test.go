@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/geo/lookup"
 	"github.com/tidegate-cdc/tidegate/internal/geometry"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
@@ -67,7 +68,7 @@ func TestSlowStatementKeepsItsConnection(t *testing.T) {
 	f.exec("INSERT INTO features VALUES (2, 1, 'SRID=4326;POINT(13.405 52.525)')")
 	f.exec(insertComb)
 	var log logBuffer
-	l, err := lookup.New(f.url, "", nil, slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelDebug})))
+	l, err := lookup.New(f.url, "", nil, pgsession.Unlimited(), slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelDebug})))
 	if err != nil {
 		t.Fatal(err)
 	}

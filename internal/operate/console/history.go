@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/condition"
-	"github.com/tidegate-cdc/tidegate/internal/process/waitlimit"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 )
 
@@ -52,9 +51,9 @@ func (s *Server) sampleIdle(ctx context.Context) {
 	if s.pages.anyOpen() {
 		return
 	}
-	reading, cancel := waitlimit.WhileAnswered(ctx, statusSilence)
+	reading, cfg, cancel := s.config.WhileAnswered(ctx, statusSilence)
 	defer cancel()
-	f, _, _ := s.readSource(reading)
+	f, _, _ := s.readSource(reading, cfg)
 	s.pages.mu.Lock()
 	defer s.pages.mu.Unlock()
 	s.pages.history.add(sampleOf(time.Now(), &f))

@@ -12,10 +12,10 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/condition"
+	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/operate/status"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/process/natsfault"
-	"github.com/tidegate-cdc/tidegate/internal/process/waitlimit"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
@@ -109,7 +109,7 @@ const statusSilence = 8 * time.Second
 
 // status reads the state of all parts.
 func (s *Server) status(ctx context.Context, t *tail) *statusJSON {
-	ctx, cancel := waitlimit.WhileAnswered(ctx, statusSilence)
+	ctx, cfg, cancel := s.config.WhileAnswered(ctx, statusSilence)
 	defer cancel()
 	var (
 		f, nats condition.Facts
@@ -117,7 +117,7 @@ func (s *Server) status(ctx context.Context, t *tail) *statusJSON {
 		both    sync.WaitGroup
 	)
 	both.Go(func() { out.NATS = s.readNATS(ctx, &nats) })
-	both.Go(func() { f, out.Tables, out.Verified = s.readSource(ctx) })
+	both.Go(func() { f, out.Tables, out.Verified = s.readSource(ctx, cfg) })
 	both.Wait()
 	f.NATSErr, f.StreamErrs = nats.NATSErr, nats.StreamErrs
 
@@ -125,7 +125,7 @@ func (s *Server) status(ctx context.Context, t *tail) *statusJSON {
 	if f.Bridge != nil {
 		f.Bridge.Rate = slotmonitor.Number(t.rare.steady(out.At, float64(f.Bridge.Rate)))
 	}
-	out.Postgres, out.Bridge = s.postgresPart(ctx, &f, t), bridgePart(&f, s.Options.Bridge)
+	out.Postgres, out.Bridge = postgresPart(ctx, s.src.With(cfg), &f, t), bridgePart(&f, s.Options.Bridge)
 	out.judgeParts(&f)
 	out.Sample = sampleOf(out.At, &f)
 
@@ -147,11 +147,11 @@ func (s *Server) status(ctx context.Context, t *tail) *statusJSON {
 }
 
 // readSource reads the state of the bridge and of PostgreSQL.
-func (s *Server) readSource(ctx context.Context) (f condition.Facts, tables []tableJSON, verified []verifiedJSON) {
+func (s *Server) readSource(ctx context.Context, cfg *config.Config) (f condition.Facts, tables []tableJSON, verified []verifiedJSON) {
 	if s.config.Polls() {
-		return status.ReadPolled(ctx, s.src, s.Options.Bridge).Facts, nil, nil
+		return status.ReadPolled(ctx, s.src.With(cfg), s.Options.Bridge).Facts, nil, nil
 	}
-	st := status.Read(ctx, s.config, s.Options.Bridge)
+	st := status.Read(ctx, cfg, s.Options.Bridge)
 	for _, t := range st.Tables {
 		tables = append(tables, tableJSON{t, st.Facts.TableState(t), t.Copied(), st.TablesSaved})
 	}
@@ -188,13 +188,13 @@ func (s *Server) readNATS(ctx context.Context, f *condition.Facts) natsJSON {
 
 // postgresPart returns the state of PostgreSQL, without a level. It keeps the server's version in t, and connects to read it only at first and
 // after an outage.
-func (s *Server) postgresPart(ctx context.Context, f *condition.Facts, t *tail) partJSON {
+func postgresPart(ctx context.Context, src *source.Source, f *condition.Facts, t *tail) partJSON {
 	if f.PostgresErr != nil {
 		t.postgres = ""
 		return partJSON{Text: screen.Cause(f.PostgresErr.Error())}
 	}
 	if t.postgres == "" {
-		if sql, err := s.src.ConnectSQL(ctx, "console"); err == nil {
+		if sql, err := src.ConnectSQL(ctx, "console"); err == nil {
 			t.postgres, _, _ = strings.Cut(sql.PgConn().ParameterStatus("server_version"), " ") // the name of a distribution may follow
 			source.CloseSQL(ctx, sql)
 		}

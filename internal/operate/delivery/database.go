@@ -23,13 +23,11 @@ import (
 
 // newPool returns the pool for the inbox's tables. It works through a pooler in transaction mode.
 func (r *run) newPool(ctx context.Context) (*pgxpool.Pool, error) {
-	settings, err := pgxpool.ParseConfig("")
+	pool, err := pgsession.OpenPool(ctx, func(c *pgxpool.Config) { c.MaxConns, c.BeforeConnect = deliver.Connections, r.logIn })
 	if err != nil {
-		return nil, usage(fmt.Errorf("read the variables that begin with PG: %w", err))
+		return nil, usage(err)
 	}
-	settings.MaxConns = deliver.Connections
-	settings.BeforeConnect = r.logIn
-	return pgxpool.NewWithConfig(ctx, settings)
+	return pool, nil
 }
 
 // logIn finds the credentials that work at present by connecting as every command does, and writes them to next.

@@ -113,7 +113,7 @@ func (o Options) maxSubjects() float64 {
 }
 
 // Run runs all checks, even after some have failed. If neither server answers, it returns after about half a minute.
-// It limits each wait, by the waitlimit of ctx or else the brief one, and not the total. Its error is that of an invalid configuration.
+// It limits each wait, by cfg.Waits or else by pgsession.Brief, and not the total. Its error is that of an invalid configuration.
 func Run(ctx context.Context, cfg *config.Config, o Options) ([]Finding, error) {
 	f, err := readFacts(ctx, cfg, o)
 	if err != nil {

@@ -14,7 +14,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/natsuser"
-	"github.com/tidegate-cdc/tidegate/internal/process/waitlimit"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
@@ -92,17 +91,17 @@ const (
 // readFacts reads all facts. The slot is read before the checkpoint, and the end of the WAL again after it, so that a
 // running bridge does not look like a divergence. Its only error is an invalid configuration. The caller must close the result.
 func readFacts(ctx context.Context, cfg *config.Config, o Options) (*Facts, error) {
+	waits := cfg.Waits.Listening()
+	cfg = cfg.With(waits)
 	src, err := source.New(cfg, slog.New(slog.DiscardHandler))
 	if err != nil {
 		return nil, err
 	}
 
-	f := &Facts{config: cfg, options: o, source: src, outboxes: src.Outboxes, slot: src.Slot, provider: o.Provider, refusals: new(refusals)}
-	ctx = waitlimit.Listen(ctx)
-	limits, _ := waitlimit.Of(ctx)
-	f.silence = limits.Answer
+	f := &Facts{config: cfg, options: o, source: src, outboxes: src.Outboxes, slot: src.Slot, provider: o.Provider, refusals: &refusals{waits: waits}}
+	f.silence = waits.Answer
 	f.limit = func(silence time.Duration) (context.Context, context.CancelFunc) {
-		return waitlimit.WhileAnswered(ctx, silence)
+		return waits.WhileAnswered(ctx, silence)
 	}
 
 	f.readPostgresFacts(ctx)

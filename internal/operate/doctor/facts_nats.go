@@ -15,8 +15,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/start"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/natsuser"
-	"github.com/tidegate-cdc/tidegate/internal/process/waitlimit"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -33,6 +33,7 @@ type stream struct {
 
 // refusals ends a request as soon as the server reports a permission error, because no other reply follows.
 type refusals struct {
+	waits pgsession.Waits
 	// turn is held during a request.
 	turn sync.Mutex
 
@@ -64,7 +65,7 @@ func (r *refusals) ask(ctx context.Context, question func(context.Context) error
 	r.turn.Lock()
 	defer r.turn.Unlock()
 
-	ctx, cancel := waitlimit.WhileAnswered(ctx, gatherTimeout)
+	ctx, cancel := r.waits.WhileAnswered(ctx, gatherTimeout)
 	defer cancel()
 	ctx, refuse := context.WithCancelCause(ctx)
 	defer refuse(nil)
@@ -93,7 +94,7 @@ func (f *Facts) readNATSFacts(ctx context.Context) {
 		f.grantsErr, f.checkpointErr = f.natsErr, f.natsErr
 		return
 	}
-	source.CountAnswers(ctx, f.nats)
+	f.source.CountAnswers(f.nats)
 
 	f.grantsErr = f.refusals.ask(ctx, func(ctx context.Context) (err error) {
 		f.grants, err = f.nats.Grants(ctx)

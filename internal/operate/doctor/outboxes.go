@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
-	"github.com/tidegate-cdc/tidegate/internal/process/waitlimit"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
@@ -106,6 +105,5 @@ func (f *Facts) readLocks(ctx context.Context) {
 	for _, o := range f.outboxes {
 		tables = append(tables, o.Table.Name)
 	}
-	limits, _ := waitlimit.Of(ctx)
-	f.locks, _ = pgsession.LastingLocks(ctx, f.sql, tables, false, limits.Lock)
+	f.locks, _ = pgsession.LastingLocks(ctx, f.sql, tables, false, f.config.Waits.Lock)
 }

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/operate/doctor"
-	"github.com/tidegate-cdc/tidegate/internal/process/waitlimit"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
@@ -31,9 +31,9 @@ func newTenants(t *testing.T, name, kind string, count int) *setup {
 	return s
 }
 
-func (s *setup) runDoctorWithin(limits waitlimit.Limits) []doctor.Finding {
+func (s *setup) runDoctorWithin(limits pgsession.Waits) []doctor.Finding {
 	s.Helper()
-	all, err := doctor.Run(limits.With(s.Context()), s.load(), s.option)
+	all, err := doctor.Run(s.Context(), s.load().With(limits), s.option)
 	if err != nil {
 		s.Fatal(err)
 	}
@@ -58,7 +58,7 @@ func TestBrokenOutboxesSpoilNoOther(t *testing.T) {
 			name := "spoil" + kind
 			const count = 20 // enough for a second connection
 			s := newTenants(t, name, kind, count)
-			limits := waitlimit.Limits{Lock: testkit.Patience(300 * time.Millisecond), Answer: time.Minute}
+			limits := pgsession.Waits{Lock: testkit.Patience(300 * time.Millisecond), Answer: time.Minute}
 			healthy := s.runDoctorWithin(limits)
 
 			s.exec("DROP TABLE o0; ALTER TABLE o1 DROP id")
@@ -100,7 +100,7 @@ func TestLostAnswerCostsOneFindingAndBlamesNoLock(t *testing.T) {
 	hold := proxy.HoldAnswer(func(request []byte) bool { return bytes.Contains(request, []byte(repeatsQuery)) })
 	defer hold.Release()
 
-	all := s.runDoctorWithin(waitlimit.Limits{Lock: time.Second, Answer: testkit.Patience(2 * time.Second)})
+	all := s.runDoctorWithin(pgsession.Waits{Lock: time.Second, Answer: testkit.Patience(2 * time.Second)})
 	lost := slices.DeleteFunc(slices.Clone(all), func(f doctor.Finding) bool { return !f.TimedOut })
 	if len(lost) != 1 || lost[0].Check != "evidence" || lost[0].Object != "lostanswer.o0" || strings.Contains(fmt.Sprint(lost[0].Seen, lost[0].Fix), "lock") {
 		t.Errorf("these have timed out: %+v", lost)
@@ -123,7 +123,7 @@ func TestServerThatFallsSilentIsWaitedForOnlyOnceMore(t *testing.T) {
 		}
 	})
 
-	all := s.runDoctorWithin(waitlimit.Limits{Lock: time.Second, Answer: testkit.Patience(time.Second)})
+	all := s.runDoctorWithin(pgsession.Waits{Lock: time.Second, Answer: testkit.Patience(time.Second)})
 	var timedOut []string
 	for _, f := range all {
 		if f.TimedOut {

@@ -259,7 +259,7 @@ func (e *explaining) lookUp(ctx context.Context, rows []*lookup.Row) (int, error
 	for _, r := range rows {
 		r.Table = &places
 	}
-	l, err := lookup.New(e.Source.Config.Postgres.Lookup(), e.Source.Config.Postgres.LookupURL, e.Source.Config.Login, e.Source.Log)
+	l, err := lookup.New(e.Source.Config.Postgres.Lookup(), e.Source.Config.Postgres.LookupURL, e.Source.Config.Login, e.Source.Config.Waits, e.Source.Log)
 	if err != nil {
 		return 0, err
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgrole"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 )
 
@@ -77,13 +78,8 @@ func Open(ctx context.Context, r *consumers.Reader, name string) (*Inbox, error)
 }
 
 // connect opens a separate pool for the inbox, because Open closes db's connection.
-func (in *Inbox) connect(ctx context.Context, db *consumers.Database) error {
-	settings, err := pgxpool.ParseConfig("")
-	if err != nil {
-		return err
-	}
-	settings.ConnConfig = db.Conn.Config()
-	if in.pool, err = pgxpool.NewWithConfig(ctx, settings); err != nil {
+func (in *Inbox) connect(ctx context.Context, db *consumers.Database) (err error) {
+	if in.pool, err = pgsession.OpenPool(ctx, func(c *pgxpool.Config) { c.ConnConfig = db.Conn.Config() }); err != nil {
 		return err
 	}
 	var unused struct{ jetstream.JetStream } // the consumer is never run

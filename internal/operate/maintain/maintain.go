@@ -17,7 +17,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
-	"github.com/tidegate-cdc/tidegate/internal/process/waitlimit"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
@@ -63,15 +62,15 @@ func (m *Maintainer) Run(ctx context.Context) (results []*Result, err error) {
 	}
 
 	m.patience = outboxsql.Patience{}
-	connecting := ctx
+	src := m.Source
 	if len(m.Source.Outboxes) > 1 { // a single outbox may wait for its lock, because no other waits behind it
-		connecting = waitlimit.OrLong(ctx).With(ctx)
+		src = src.With(src.Config.With(src.Config.Waits.Or(pgsession.Long())))
 	}
-	if m.change, err = m.Source.ConnectSQL(connecting, "maintain"); err != nil {
+	if m.change, err = src.ConnectSQL(ctx, "maintain"); err != nil {
 		return nil, err
 	}
 	defer source.CloseSQL(ctx, m.change)
-	if m.read, err = m.Source.ConnectSQL(connecting, "maintain_look"); err != nil {
+	if m.read, err = src.ConnectSQL(ctx, "maintain_look"); err != nil {
 		return nil, err
 	}
 	defer source.CloseSQL(ctx, m.read)

@@ -34,7 +34,7 @@ func (r *Removal) connectBoth(ctx context.Context) error {
 	r.role = pgrole.OfConfig(bridge)
 
 	var err error
-	withoutBridgeLogin := slot.Config{URL: r.adminURL, Slot: "admin", Logger: r.source.Log}
+	withoutBridgeLogin := slot.Config{URL: r.adminURL, Slot: "admin", Waits: r.source.Slot.Waits, Logger: r.source.Log}
 	if r.admin, err = source.ConnectPrimary(ctx, withoutBridgeLogin, "remove"); err != nil {
 		return explainAdminLogin(err)
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/operate/grants"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 )
 
@@ -18,6 +19,8 @@ const Stdout = "-"
 
 // Options is what the user asks for. No step changes it.
 type Options struct {
+	// Waits applies to the search of the database.
+	Waits pgsession.Waits
 	// File is the file to write, or Stdout.
 	File string
 	// Force allows File to be overwritten.

@@ -18,7 +18,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
-	"github.com/tidegate-cdc/tidegate/internal/process/waitlimit"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
@@ -28,11 +27,12 @@ const undecided = "depends on your answer; tidegate doctor then shows the plan"
 // Preview adds to the report a message of each table, and the plan of each outbox. What cannot be read becomes a problem or a note there.
 // A table that a pattern has chosen gets no message. One with open questions gets neither.
 // No outbox gets a plan while the answers to a question about the whole source differ.
-func (r *Result) Preview(ctx context.Context) {
-	ctx, cancel := waitlimit.WhileAnswered(ctx, readSilence)
+func (r *Result) Preview(ctx context.Context, waits pgsession.Waits) {
+	waits = waits.Listening()
+	ctx, cancel := waits.WhileAnswered(ctx, readSilence)
 	defer cancel()
 
-	src, invalid := r.load()
+	src, invalid := r.load(waits)
 	previews := previewer{src: src}
 	for _, list := range [][]Found{r.Report.Outboxes, r.Report.Tables} {
 		for i := range list {
@@ -64,7 +64,7 @@ func (r *Result) Preview(ctx context.Context) {
 
 // load loads the draft as run will, but without the outboxes and tables that have questions, and with the first answer to the others.
 // It logs in as the search has, because the role of the draft may not exist yet.
-func (r *Result) load() (*source.Source, error) {
+func (r *Result) load(waits pgsession.Waits) (*source.Source, error) {
 	draft := r.Draft
 	draft.Values = maps.Clone(draft.Values)
 	delete(draft.Values, "postgres.password_file")
@@ -88,7 +88,7 @@ func (r *Result) load() (*source.Source, error) {
 		return nil, err
 	}
 
-	src, err := source.New(cfg, slog.New(slog.DiscardHandler))
+	src, err := source.New(cfg.With(waits), slog.New(slog.DiscardHandler))
 	if err != nil {
 		return nil, err
 	}
@@ -139,7 +139,7 @@ func (f *Found) readNewest(ctx context.Context, previews *previewer) {
 
 // readPlans reads the plans of the outboxes that have no questions. One that cannot be counted gets a note.
 func (r *Result) readPlans(ctx context.Context, src *source.Source) {
-	conn, connectErr := connect(ctx, r.url)
+	conn, connectErr := connect(ctx, r.url, src.Config.Waits)
 	if connectErr == nil {
 		defer conn.Close(context.WithoutCancel(ctx))
 	}

@@ -16,7 +16,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgrole"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
-	"github.com/tidegate-cdc/tidegate/internal/process/waitlimit"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -54,7 +53,8 @@ func readDatabase(ctx context.Context, o Options) (*Database, error) {
 		return nil, err
 	}
 
-	ctx, cancel := waitlimit.WhileAnswered(ctx, readSilence)
+	o.Waits = o.Waits.Listening()
+	ctx, cancel := o.Waits.WhileAnswered(ctx, readSilence)
 	defer cancel()
 
 	db, err := search(ctx, o)
@@ -65,7 +65,7 @@ func readDatabase(ctx context.Context, o Options) (*Database, error) {
 }
 
 func search(ctx context.Context, o Options) (*Database, error) {
-	conn, err := connect(ctx, o.URL)
+	conn, err := connect(ctx, o.URL, o.Waits)
 	if err != nil {
 		return nil, err
 	}
@@ -138,7 +138,7 @@ func resolveUserSchema(ctx context.Context, conn *pgx.Conn, schemas []string) ([
 }
 
 // connect connects without prepared statements, so that it also works through poolers.
-func connect(ctx context.Context, url string) (*pgx.Conn, error) {
+func connect(ctx context.Context, url string, waits pgsession.Waits) (*pgx.Conn, error) {
 	c, err := pgx.ParseConfig(url)
 	if err != nil {
 		return nil, err
@@ -147,8 +147,7 @@ func connect(ctx context.Context, url string) (*pgx.Conn, error) {
 	c.DefaultQueryExecMode = pgx.QueryExecModeExec
 	c.ConnectTimeout = cmp.Or(c.ConnectTimeout, connectTimeout)
 	slot.SetUp(&c.Config, "tidegate_init")
-	waitlimit.Watch(ctx, &c.Config)
-	return pgx.ConnectConfig(ctx, c)
+	return waits.OpenSQL(ctx, c)
 }
 
 // withExitCode gives an error of the search its exit code and its hint.

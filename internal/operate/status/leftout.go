@@ -11,7 +11,6 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
-	"github.com/tidegate-cdc/tidegate/internal/process/waitlimit"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
@@ -39,6 +38,8 @@ func (l LeftOut) String() string {
 // CountLeftOut appends to LeftOut each outbox whose filter leaves rows out, or that cannot be read. It connects only for those with a filter.
 // It does nothing if PostgreSQL was not reached, or the configuration describes no valid source.
 func (s *Summary) CountLeftOut(ctx context.Context, cfg *config.Config) {
+	ctx, cfg, cancel := cfg.WhileAnswered(ctx, silenceLimit)
+	defer cancel()
 	src, err := source.New(cfg, slog.New(slog.DiscardHandler))
 	if err != nil || s.Facts.PostgresErr != nil {
 		return
@@ -49,8 +50,6 @@ func (s *Summary) CountLeftOut(ctx context.Context, cfg *config.Config) {
 		return
 	}
 
-	ctx, cancel := waitlimit.WhileAnswered(ctx, silenceLimit)
-	defer cancel()
 	var described source.Described
 	db, unread := src.ConnectSQL(ctx, "status")
 	if unread == nil {

@@ -9,14 +9,13 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/pg/capture"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
-	"github.com/tidegate-cdc/tidegate/internal/process/waitlimit"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
 // addObstacles adds the locks on outboxes, and the captures that have ended or fail. If this process cannot read them, the bridge's own report has
 // to do.
 func (s *Summary) addObstacles(ctx context.Context, cfg *config.Config) {
-	ctx, cancel := waitlimit.WhileAnswered(ctx, silenceLimit)
+	ctx, cfg, cancel := cfg.WhileAnswered(ctx, silenceLimit)
 	defer cancel()
 
 	db, err := source.ConnectPrimary(ctx, source.SlotConfig(cfg, slog.New(slog.DiscardHandler)), "capture")
@@ -36,8 +35,7 @@ func (s *Summary) readLocks(ctx context.Context, db *pgx.Conn, cfg *config.Confi
 	for _, o := range cfg.Outboxes {
 		tables = append(tables, o.Table)
 	}
-	limits, _ := waitlimit.Of(ctx)
-	s.Facts.Locks, _ = pgsession.LastingLocks(ctx, db, tables, cfg.Polls(), limits.Lock) // after an error, a statement that waits still names its lock
+	s.Facts.Locks, _ = pgsession.LastingLocks(ctx, db, tables, cfg.Polls(), cfg.Waits.Lock) // after an error, a statement that waits still names its lock
 }
 
 func (s *Summary) readCaptures(ctx context.Context, db *pgx.Conn, cfg *config.Config) error {

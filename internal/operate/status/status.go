@@ -17,7 +17,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
-	"github.com/tidegate-cdc/tidegate/internal/process/waitlimit"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
@@ -270,11 +269,11 @@ func (p *Polled) countUnlocked(ctx context.Context, src *source.Source) (backlog
 }
 
 func (p *Polled) readLocksAgain(ctx context.Context, src *source.Source) {
-	ctx, cancel := waitlimit.WhileAnswered(ctx, silenceLimit)
+	ctx, cfg, cancel := src.Config.WhileAnswered(ctx, silenceLimit)
 	defer cancel()
-	if db, err := src.ConnectSQL(ctx, "status"); err == nil { // the next count reports the error
+	if db, err := src.With(cfg).ConnectSQL(ctx, "status"); err == nil { // the next count reports the error
 		defer source.CloseSQL(ctx, db)
-		p.readLocks(ctx, db, src.Config)
+		p.readLocks(ctx, db, cfg)
 	}
 }
 

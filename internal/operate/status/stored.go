@@ -13,7 +13,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/process/natsfault"
 	"github.com/tidegate-cdc/tidegate/internal/process/natsuser"
-	"github.com/tidegate-cdc/tidegate/internal/process/waitlimit"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
@@ -24,12 +23,11 @@ import (
 // readStored calls read with a connection to NATS, to learn what no bridge has reported.
 // The connection is closed when read returns, and silenceLimit applies to both. What read returns is passed on even with an error.
 func readStored[T any](ctx context.Context, cfg *config.Config, read func(context.Context, *source.Source, *publish.Conn) (T, error)) (none T, err error) {
-	ctx, cancel := waitlimit.WhileAnswered(ctx, silenceLimit)
+	ctx, own, cancel := cfg.WhileAnswered(ctx, silenceLimit)
 	defer cancel()
 
-	own := *cfg
 	own.NATS.InboxPrefix = natsuser.OperatorInbox(cfg.NATS.InboxPrefix)
-	src, err := source.New(&own, slog.New(slog.DiscardHandler))
+	src, err := source.New(own, slog.New(slog.DiscardHandler))
 	if err != nil {
 		return none, err
 	}
@@ -39,7 +37,7 @@ func readStored[T any](ctx context.Context, cfg *config.Config, read func(contex
 		return none, err
 	}
 	defer conn.Close()
-	source.CountAnswers(ctx, conn)
+	src.CountAnswers(conn)
 	result, err := read(ctx, src, conn)
 	return result, natsfault.At(conn.JetStream(), err)
 }

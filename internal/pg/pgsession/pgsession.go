@@ -1,4 +1,5 @@
-// Package pgsession gives a PostgreSQL connection settings that hold for all of its statements, and for no other client's.
+// Package pgsession opens every connection to PostgreSQL, with the Waits of its command. It gives a connection settings that hold for all of
+// its statements, and for no other client's.
 //
 // On a direct connection they are settings of the session. A pooler in transaction mode shares its sessions among clients, so
 // there they are sent at the start of each transaction, in the same round trip, and end with it. Send a batch with SendBatch. Behind a
@@ -42,7 +43,7 @@ const dataKey = "tidegate.prelude"
 // Detect, a connection counts as direct. The error is ErrBalanced if the pooler sends reads to a standby.
 // Call it once, before Set. It also records the answers of Standby and Proxied, and behind a pooler it installs the prelude.
 func Detect(ctx context.Context, pg *pgconn.PgConn) error {
-	defer reportQueued(ctx)()
+	defer reportQueued(ctx, pg)()
 	results, err := pg.Exec(ctx, "SET LOCAL statement_timeout = 0; "+readCommitted+
 		"; SELECT pg_catalog.pg_backend_pid(), pg_catalog.pg_is_in_recovery(), pg_catalog.inet_client_port()").ReadAll()
 	if err != nil {

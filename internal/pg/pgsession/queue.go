@@ -12,30 +12,24 @@ import (
 // queuedEvery is below the shortest timeout with which a connection is opened again and again.
 const queuedEvery = 4 * time.Second
 
-type queuedKey struct{}
-
-// OnQueued returns a context in which Detect and AwaitTurn call report every few seconds while they get no answer. A pooler accepts clients
-// although its pool is full, and lets their statements wait.
-func OnQueued(ctx context.Context, report func()) context.Context {
-	return context.WithValue(ctx, queuedKey{}, report)
-}
-
 // AwaitTurn returns when a pooler has had a server connection for pg. It returns at once for a direct connection.
 func AwaitTurn(ctx context.Context, pg *pgconn.PgConn) error {
 	if !Pooled(pg) {
 		return nil
 	}
-	defer reportQueued(ctx)()
+	defer reportQueued(ctx, pg)()
 	return pg.Ping(ctx)
 }
 
-// reportQueued calls the function of OnQueued, if there is one, until stop is called.
-func reportQueued(ctx context.Context) (stop func()) {
+// reportQueued tells the Crowding of pg, if there is one, every few seconds that no answer has come, until stop is called. A pooler accepts
+// clients although its pool is full, and lets their statements wait.
+func reportQueued(ctx context.Context, pg *pgconn.PgConn) (stop func()) {
 	ctx, stop = context.WithCancel(ctx)
-	if report, ok := ctx.Value(queuedKey{}).(func()); ok {
+	if c := WaitsOf(pg).Crowding; c != nil {
 		go func() {
 			for retry.Sleep(ctx, queuedEvery) == nil {
-				report()
+				c.noteRefusal()
+				_ = c.fail(errQueued) // the statement waits on
 			}
 		}()
 	}

@@ -78,34 +78,3 @@ func (s Silence) Watch(config *pgconn.Config) (received func() uint64) {
 	}
 	return reads.Load
 }
-
-type silenceKey struct{}
-
-// WatchSilence returns a context in which package slot applies a Silence to each connection that it opens. unknown becomes its Unknown.
-// The wish travels in the context, so that it does not become public API.
-func WatchSilence(ctx context.Context, unknown func(why string)) context.Context {
-	return context.WithValue(ctx, silenceKey{}, &Silence{After: 10 * time.Second, ProbeTimeout: 10 * time.Second, Unknown: unknown})
-}
-
-// NameLocks returns a context whose Silence also has locked as its Locked. It changes nothing unless WatchSilence applies.
-func NameLocks(ctx context.Context, locked func(lock string)) context.Context {
-	s, wanted := WantedSilence(ctx)
-	if !wanted {
-		return ctx
-	}
-	s.Locked = locked
-	return context.WithValue(ctx, silenceKey{}, &s)
-}
-
-// IgnoreSilence returns a context in which WatchSilence no longer applies.
-func IgnoreSilence(ctx context.Context) context.Context {
-	return context.WithValue(ctx, silenceKey{}, (*Silence)(nil))
-}
-
-// WantedSilence returns the Silence that ctx asks for, if it does. The caller sets Login and Log.
-func WantedSilence(ctx context.Context) (s Silence, wanted bool) {
-	if asked, _ := ctx.Value(silenceKey{}).(*Silence); asked != nil {
-		return *asked, true
-	}
-	return Silence{}, false
-}

@@ -12,14 +12,13 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
-	"github.com/tidegate-cdc/tidegate/internal/process/waitlimit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
-func connectWatched(t *testing.T, url string, limits waitlimit.Limits) *pgx.Conn {
+func connectWatched(t *testing.T, url string, limits pgsession.Waits) *pgx.Conn {
 	t.Helper()
-	conn, err := slot.ConnectSQL(limits.With(t.Context()), slot.Config{URL: url, Slot: "test"}, "watched")
+	conn, err := slot.ConnectSQL(t.Context(), slot.Config{URL: url, Slot: "test", Waits: limits}, "watched")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -56,7 +55,7 @@ func TestALockTimeoutNamesTheLockAndItsHolder(t *testing.T) {
 		const waiting = "SELECT count(*) FROM pg_locks WHERE NOT granted AND database = (SELECT oid FROM pg_database WHERE datname = current_database())"
 		testkit.Eventually(t, time.Minute, func() bool { return testkit.Value[int](t, direct, waiting) == 1 }, "the migration waits")
 
-		conn := connectWatched(t, url, waitlimit.Limits{Lock: testkit.Patience(time.Second), Answer: time.Minute})
+		conn := connectWatched(t, url, pgsession.Waits{Lock: testkit.Patience(time.Second), Answer: time.Minute})
 		for table, want := range map[string]string{
 			"locked": fmt.Sprintf("public.locked is locked by pid %d (AccessExclusiveLock", holder.PgConn().PID()),
 			"queued": fmt.Sprintf("which waits for pid %d", holder.PgConn().PID()),
@@ -82,7 +81,7 @@ func TestASlowStatementGoesOnWhileTheServerAnswers(t *testing.T) {
 	testkit.RealClock(t, "a slow statement")
 	directAndPooled(t, func(t *testing.T, _, url string) {
 		limit := testkit.Patience(time.Second)
-		conn := connectWatched(t, url, waitlimit.Limits{Lock: limit, Answer: limit})
+		conn := connectWatched(t, url, pgsession.Waits{Lock: limit, Answer: limit})
 		exec(t, conn, fmt.Sprintf("SELECT pg_sleep(%f)", 2*limit.Seconds()))
 	})
 }
@@ -115,7 +114,7 @@ func TestEachConnectionOfAConfigurationHasItsOwnWatch(t *testing.T) {
 func TestAStatementEndsWhenTheServerStopsAnswering(t *testing.T) {
 	t.Parallel()
 	proxy, url := testkit.ProxyURL(t, testkit.SharedPostgres(t).PlainDatabase(t))
-	conn := connectWatched(t, url, waitlimit.Limits{Lock: time.Minute, Answer: testkit.Patience(time.Second)})
+	conn := connectWatched(t, url, pgsession.Waits{Lock: time.Minute, Answer: testkit.Patience(time.Second)})
 	proxy.Swallow()
 
 	_, err := conn.Exec(t.Context(), "SELECT 1")

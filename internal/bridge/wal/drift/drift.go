@@ -77,7 +77,7 @@ var errAltering = errors.New("a transaction that alters publication or tables ha
 
 // New returns a monitor for a source.
 func New(src *source.Source) *Monitor {
-	m := &Monitor{source: src, sql: src.LazySQL("drift"), lock: make(chan struct{}, 1), hurry: make(chan struct{}, 1), warned: map[[2]string]bool{}}
+	m := &Monitor{source: src, sql: src.UnwatchedSQL("drift"), lock: make(chan struct{}, 1), hurry: make(chan struct{}, 1), warned: map[[2]string]bool{}}
 	m.standbys.Store(&standbys{replaced: make(chan struct{})})
 	return m
 }

@@ -47,7 +47,7 @@ type member struct {
 
 // NewTableWatcher returns a watcher that is not connected yet.
 func NewTableWatcher(src *source.Source) *TableWatcher {
-	return &TableWatcher{source: src, sql: src.LazySQL("tables"), members: map[string]*member{}}
+	return &TableWatcher{source: src, sql: src.UnwatchedSQL("tables"), members: map[string]*member{}}
 }
 
 // Read returns a reading of the tables as Source.DescribeTables has found them. With strict, a table that cannot be published is an error.

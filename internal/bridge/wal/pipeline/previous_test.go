@@ -10,6 +10,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 	"github.com/tidegate-cdc/tidegate/internal/geo/features"
 	"github.com/tidegate-cdc/tidegate/internal/geo/lookup"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/router"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -263,7 +264,7 @@ func withMovedRow(t *testing.T, maxBytes int, check func(*inflight.Row)) {
 	l.transformer = newTestTransformer(s.testReceiver, l.out)
 	l.transformer.Builder.ReadLimits = nil // the stream's own limit would count as a raised maxBytes
 	var err error
-	if l.transformer.Lookup, err = lookup.New("postgres://nobody@127.0.0.1:1/nowhere", "", nil, discard); err != nil { // points need no server
+	if l.transformer.Lookup, err = lookup.New("postgres://nobody@127.0.0.1:1/nowhere", "", nil, pgsession.Unlimited(), discard); err != nil { // points need no server
 		t.Fatal(err)
 	}
 	o := s.outboxes["public.events"]

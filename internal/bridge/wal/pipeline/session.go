@@ -20,7 +20,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/geo/lookup"
 	"github.com/tidegate-cdc/tidegate/internal/ordered"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
-	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/owner"
@@ -231,8 +230,7 @@ func (s *Session) Run(ctx context.Context) error {
 	endStallWatch := s.Resources.Stall.During(leave, s.nats().Drop)
 	defer endStallWatch()
 	// The goroutines end with work, not with ctx: after a stop they continue until messages in flight are acknowledged.
-	// Their statements have timeouts of their own, and the watcher of a shutdown is silent on purpose.
-	work, halt := context.WithCancel(pgsession.IgnoreSilence(context.WithoutCancel(ctx)))
+	work, halt := context.WithCancel(context.WithoutCancel(ctx))
 	var parts sync.WaitGroup
 	s.Spawn = func(part func(context.Context)) { parts.Go(func() { part(work) }) }
 	start := func(part func(context.Context) error) {

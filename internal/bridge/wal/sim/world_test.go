@@ -31,7 +31,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
-	"github.com/tidegate-cdc/tidegate/internal/process/natsdial"
 	"github.com/tidegate-cdc/tidegate/internal/retry"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
@@ -127,8 +126,8 @@ func (w *world) startNATS(dir string) {
 	if w.server.Start(); !w.server.ReadyForConnections(time.Minute) {
 		w.t.Fatal("nats-server is not ready")
 	}
-	ctx := natsdial.With(w.t.Context(), (&link{server: w.server}).dial)
-	w.operator, err = publish.Connect(ctx, publish.Config{Name: "operator", URL: w.config.NATS.URL}, slog.New(slog.DiscardHandler), publish.Hooks{})
+	ctx, dial := w.t.Context(), (&link{server: w.server}).dial
+	w.operator, err = publish.Connect(ctx, publish.Config{Name: "operator", URL: w.config.NATS.URL, Dial: dial}, slog.New(slog.DiscardHandler), publish.Hooks{})
 	w.must(err)
 	w.stream, err = w.operator.JetStream().CreateStream(ctx, jetstream.StreamConfig{
 		Name: "OUTBOX", Subjects: []string{"outbox.>", "table.>"}, Storage: jetstream.MemoryStorage, AllowAtomicPublish: true,
@@ -227,7 +226,8 @@ func (w *world) start(fuse func(subject string) bool) {
 	}
 	r := instance.NewResources(src)
 	b := &bridge{link: &link{server: w.server, delay: w.delay}, resources: r, done: make(chan struct{})}
-	ctx := natsdial.With(w.t.Context(), b.dial)
+	ctx := w.t.Context()
+	w.config.DialNATS = b.dial
 	r.Conn, err = src.DialNATS(ctx, publish.Hooks{Disconnected: r.Link.Lost, Reconnected: r.Link.Back, Refused: r.Link.Refused})
 	w.must(err)
 	r.Link.Back()

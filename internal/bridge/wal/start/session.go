@@ -14,7 +14,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/tablecopy"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
-	"github.com/tidegate-cdc/tidegate/internal/process/login"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -136,26 +135,19 @@ func (s *Starter) sessionOptions(lock *slotlock.Lock, next pipeline.StartMode, f
 		Unreadable:   found.schemaErr,
 		FeaturesFrom: s.featuresFrom,
 		Parker:       parker.New,
-		OldRows:      s.watched(oldrows.CopyAll),
+		OldRows:      oldrows.CopyAll,
 		ReplayOnly:   s.replayOnly(),
 		Postgres:     pipeline.Postgres{Connect: found.connectSlot(lock), WatchShutdown: watchShutdown, Drift: s.drift, Tables: s.tableWatcher, Server: s.drift},
 	}
 	if s.replayKeepsSlot(found) {
-		o.OldRows = s.watched(s.replayOptions().LeaveGapOpen)
+		o.OldRows = s.replayOptions().LeaveGapOpen
 	} else if next == pipeline.ModeReplay {
-		o.OldRows = s.watched(s.replayOptions().CopyMissing)
+		o.OldRows = s.replayOptions().CopyMissing
 	}
 	if srv.Slot != nil && cp != nil {
 		o.PreviousEnd = drift.Point{At: cp.CommittedAt, LSN: srv.Slot.Confirmed}
 	}
 	return o
-}
-
-// watched lets a lost answer end publishOld. It runs in a goroutine of the session, but belongs to the start: no new row flows until it is done.
-func (s *Starter) watched(publishOld pipeline.OldRows) pipeline.OldRows {
-	return func(ctx context.Context, session *pipeline.Session, from *slot.Created, left publish.Checkpoint) error {
-		return publishOld(s.res.WatchStart(ctx), session, from, left)
-	}
 }
 
 // prepareExistingSlot checks the publications of an existing slot. If the slot is resumed, they are also compared with
@@ -258,7 +250,7 @@ func watchShutdown(ctx context.Context, c slot.Config, onShutdown func()) error 
 	defer stop()
 	go func() {
 		select {
-		case <-login.Crowded(ctx):
+		case <-c.Waits.Crowding.Crowded():
 			stop()
 		case <-watching.Done():
 		}

@@ -55,8 +55,6 @@ func (f *findings) closeSQL(ctx context.Context) { source.CloseSQL(ctx, f.sql) }
 // could mistake for progress.
 func (s *Starter) Run(ctx context.Context) error {
 	defer s.unlock()
-	// The lock and the slot keep every other replica out. So a start must not wait without end for an answer that was lost.
-	ctx = s.res.WatchStart(ctx)
 
 	// 1. Inspect PostgreSQL. Even an instance that will only stand by notes which server it is connected to. After a
 	// failover, that note distinguishes this instance from a bridge that runs on a copy of the database.

@@ -60,7 +60,7 @@ func New(s *pipeline.Session) pipeline.Copier {
 	src := s.Resources.Source
 	c := &Copier{
 		session: s,
-		sql:     src.LazySQL("copy"),
+		sql:     src.UnwatchedSQL("copy"),
 		tables:  map[*source.Outbox]*copied{},
 		turn:    make(chan struct{}, turns),
 		keys:    map[*source.Outbox][][]string{},

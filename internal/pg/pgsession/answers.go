@@ -1,6 +1,7 @@
-package waitlimit
+package pgsession
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"time"
@@ -12,8 +13,6 @@ type answers struct {
 	counters []func() uint64
 }
 
-type answersKey struct{}
-
 func (a *answers) total() (n uint64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -23,36 +22,31 @@ func (a *answers) total() (n uint64) {
 	return n
 }
 
-// Listen returns a context in which WhileAnswered sees the answers on each connection to PostgreSQL that is opened with it. It is for one task,
-// because it remembers these connections. If ctx has no limits, it gets those of Brief.
-func Listen(ctx context.Context) context.Context {
-	if _, limited := Of(ctx); !limited {
-		ctx = Brief().With(ctx)
-	}
-	if ctx.Value(answersKey{}) != nil {
-		return ctx
-	}
-	return context.WithValue(ctx, answersKey{}, new(answers))
+// Listening returns waits whose WhileAnswered sees the answers on each connection to PostgreSQL that is opened with them. They are for one task,
+// because they remember these connections. If w has no limits, they get those of Brief.
+func (w Waits) Listening() Waits {
+	w.answers = cmp.Or(w.answers, new(answers))
+	return w.Or(Brief())
 }
 
 // Count adds a connection to those that WhileAnswered sees. received returns how many messages it has received, and must not block.
-// Count does nothing without Listen.
-func Count(ctx context.Context, received func() uint64) {
-	if a, listens := ctx.Value(answersKey{}).(*answers); listens {
+// Count does nothing before Listening.
+func (w Waits) Count(received func() uint64) {
+	if a := w.answers; a != nil {
 		a.mu.Lock()
 		defer a.mu.Unlock()
 		a.counters = append(a.counters, received)
 	}
 }
 
-// WhileAnswered is context.WithTimeout, but the time begins again with each answer. It includes Listen.
+// WhileAnswered is context.WithTimeout, but the time begins again with each answer. w must be a result of Listening.
 //
 // Use it for work that grows with the number of tables. A limit on the total would take a distant server for one that does not answer.
-func WhileAnswered(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
-	parent, cancel := context.WithCancel(Listen(ctx))
+func (w Waits) WhileAnswered(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
+	parent, cancel := context.WithCancel(ctx)
 	c := &answered{Context: parent, done: make(chan struct{})}
 	go func() {
-		c.err = awaitSilence(parent, limit)
+		c.err = w.answers.awaitSilence(parent, limit)
 		close(c.done)
 	}()
 
@@ -63,12 +57,11 @@ func WhileAnswered(ctx context.Context, limit time.Duration) (context.Context, c
 }
 
 // awaitSilence returns context.DeadlineExceeded once nothing was received for limit, or the error of ctx.
-func awaitSilence(ctx context.Context, limit time.Duration) error {
+func (a *answers) awaitSilence(ctx context.Context, limit time.Duration) error {
 	const looks = 10
 	tick := time.NewTicker(limit / looks)
 	defer tick.Stop()
 
-	a, _ := ctx.Value(answersKey{}).(*answers)
 	seen := a.total()
 	for silent := 0; silent < looks; {
 		select {

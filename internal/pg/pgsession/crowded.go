@@ -1,4 +1,4 @@
-package login
+package pgsession
 
 import (
 	"context"
@@ -8,7 +8,6 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/retry"
 )
 
@@ -30,8 +29,8 @@ func (e *CrowdedError) Error() string { return e.Err.Error() }
 // Unwrap returns the refusal.
 func (e *CrowdedError) Unwrap() error { return e.Err }
 
-// crowding is what the logins of one command have learned about free connections.
-type crowding struct {
+// Crowding is what the logins of one command have learned about free connections.
+type Crowding struct {
 	stop context.CancelCauseFunc
 	// refused is closed by noteRefusal.
 	refused     chan struct{}
@@ -44,40 +43,33 @@ type crowding struct {
 	firstFailure, lastFailure time.Time
 }
 
-type crowdingKey struct{}
-
-// UntilCrowded calls run with a context in which logins wait some seconds for a free connection. If they keep failing, it ends that context,
+// UntilCrowded calls run with waits whose logins wait some seconds for a free connection. If they keep failing, it ends the context of run,
 // and returns a *CrowdedError. A bridge would try again without end, also if the command itself holds the other connections.
-func UntilCrowded(ctx context.Context, run func(context.Context) error) error {
+func (w Waits) UntilCrowded(ctx context.Context, run func(context.Context, Waits) error) error {
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
-	c := &crowding{stop: stop, refused: make(chan struct{}), accepted: map[string]bool{}}
-	c.noteRefusal = sync.OnceFunc(func() { close(c.refused) })
-	ctx = pgsession.OnQueued(ctx, func() {
-		c.noteRefusal()
-		_ = c.fail(errQueued) // the statement waits on
-	})
+	refused := make(chan struct{})
+	w.Crowding = &Crowding{stop: stop, refused: refused, noteRefusal: sync.OnceFunc(func() { close(refused) }), accepted: map[string]bool{}}
 
-	err := run(context.WithValue(ctx, crowdingKey{}, c))
+	err := run(ctx, w)
 	if crowded, ok := errors.AsType[*CrowdedError](context.Cause(ctx)); ok {
 		return crowded
 	}
 	return err
 }
 
-// Crowded returns a channel that is closed once a login has found no free connection. It is nil outside UntilCrowded.
-func Crowded(ctx context.Context) <-chan struct{} {
-	if c, ok := ctx.Value(crowdingKey{}).(*crowding); ok {
-		return c.refused
+// Crowded returns a channel that is closed once a login has found no free connection. It is nil if c is.
+func (c *Crowding) Crowded() <-chan struct{} {
+	if c == nil {
+		return nil
 	}
-	return nil
+	return c.refused
 }
 
-// WaitForRoom calls connect, which is the login of that name. Within UntilCrowded, it repeats that for some seconds while no connection is
+// WaitForRoom calls connect, which is the login of that name. Unless c is nil, it repeats that for some seconds while no connection is
 // free, and then returns a *CrowdedError.
-func WaitForRoom(ctx context.Context, name string, connect func() error) error {
-	c, ok := ctx.Value(crowdingKey{}).(*crowding)
-	if !ok {
+func (c *Crowding) WaitForRoom(ctx context.Context, name string, connect func() error) error {
+	if c == nil {
 		return connect()
 	}
 	for began := time.Now(); ; {
@@ -94,7 +86,7 @@ func WaitForRoom(ctx context.Context, name string, connect func() error) error {
 
 // lacksRoom notes the result of a login, and reports whether a limit has refused it. PgBouncer has one code for all refusals, so that counts
 // only if the same login has worked before.
-func (c *crowding) lacksRoom(name string, err error) bool {
+func (c *Crowding) lacksRoom(name string, err error) bool {
 	const tooManyConnections, refusedByPooler = "53300", "08P01"
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -102,14 +94,14 @@ func (c *crowding) lacksRoom(name string, err error) bool {
 		c.accepted[name] = true
 	}
 	refusal, ok := errors.AsType[*pgconn.PgError](err)
-	if !ok || NeedsSecret(err) {
+	if !ok || PoolerRefusesSecret(refusal) {
 		return false
 	}
 	return refusal.Code == tooManyConnections || (refusal.Code == refusedByPooler && c.accepted[name])
 }
 
 // fail notes a failed wait, and ends the command if waits have failed for crowdedLimit.
-func (c *crowding) fail(refusal error) error {
+func (c *Crowding) fail(refusal error) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := time.Now()

@@ -1,4 +1,4 @@
-package waitlimit_test
+package pgsession_test
 
 import (
 	"context"
@@ -8,17 +8,17 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/tidegate-cdc/tidegate/internal/process/waitlimit"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 )
 
 func TestOnlySilenceEndsTheWork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const limit = 10 * time.Second
 		var received atomic.Uint64
-		task := waitlimit.Listen(t.Context())
-		waitlimit.Count(task, received.Load)
+		task := pgsession.Brief().Listening()
+		task.Count(received.Load)
 
-		ctx, cancel := waitlimit.WhileAnswered(task, limit)
+		ctx, cancel := task.WhileAnswered(t.Context(), limit)
 		defer cancel()
 		derived, cancelDerived := context.WithCancel(ctx)
 		defer cancelDerived()
@@ -46,7 +46,7 @@ func TestOnlySilenceEndsTheWork(t *testing.T) {
 }
 
 func TestCancelledWorkHasNotTimedOut(t *testing.T) {
-	ctx, cancel := waitlimit.WhileAnswered(t.Context(), time.Hour)
+	ctx, cancel := pgsession.Brief().Listening().WhileAnswered(t.Context(), time.Hour)
 	cancel()
 	if !errors.Is(ctx.Err(), context.Canceled) {
 		t.Errorf("it has ended with %v", ctx.Err())
