@@ -116,7 +116,7 @@ func (l *LostRecords) forgetParked(ctx context.Context, conn *publish.Conn) erro
 		r.State = parking.Released
 		r.Fill(&m, conn.PutSubject, conn.MaxEntry())
 		_, err := conn.Put(ctx, parking.BucketKey(r.Source, r.Name), m.Body, r.Revision, m.Headers...)
-		if err != nil && !errors.Is(err, publish.ErrChanged) {
+		if unlessChanged(err) != nil {
 			return err
 		}
 	}
@@ -204,7 +204,7 @@ func (l *LostRecords) Remove(ctx context.Context, conn *publish.Conn) error {
 		if !l.has(next.Stream) {
 			continue
 		}
-		if _, err := key.Write(ctx, slotlock.None, conn, next.batchRecord, next.Version); err != nil && !errors.Is(err, publish.ErrChanged) {
+		if _, err := key.Write(ctx, slotlock.None, conn, next.batchRecord, next.Version); unlessChanged(err) != nil {
 			return err
 		}
 	}

@@ -35,7 +35,7 @@ func (s *sender) allowAtomic(allowed bool) {
 }
 
 // atomicSender passes messages on to NATS, and counts those of refused atomic batches. The publisher goes on counting these as in flight,
-// although no further answer will come. With the count, drain knows when to stop waiting.
+// although no further answer will come. With the count, drain knows when to stop waiting. It is part of a sender.
 type atomicSender struct {
 	ordered.Sender
 	// staged counts the messages of the present atomic batch that were sent so far. The last message of such a batch is recognized by its

@@ -5,10 +5,10 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 	"unicode"
 
@@ -358,30 +358,19 @@ func (br *batchRecords) share(t *table, parts []int32) {
 // writeRecords writes a batch record for each partition whose rows are about to be published. If an earlier batch was interrupted,
 // it returns the stream sequence after which the stream has to be read first; otherwise noneSent. end is the stream's last sequence.
 func (br *batchRecords) writeRecords(ctx context.Context, b *batch, end uint64) (after uint64, err error) {
-	var (
-		all  sync.WaitGroup
-		mu   sync.Mutex
-		errs []error
-	)
-	after = noneSent
-	for part, rows := range b.read {
-		key := br.key(b.table, part)
-		mu.Lock()
-		known := br.known[key]
-		mu.Unlock()
-		all.Go(func() {
-			saved, from, err := br.writeRecord(ctx, key, known, b.table, part, rows, end)
-			mu.Lock()
-			defer mu.Unlock()
-			if err != nil {
-				errs = append(errs, err)
-				return
-			}
-			br.known[key] = saved
-			after = min(after, from)
-		})
+	type result struct {
+		saved savedRecord
+		from  uint64
 	}
-	all.Wait()
+	written, errs := eachPartition(maps.Keys(b.read), func(part int32) (r result, err error) {
+		r.saved, r.from, err = br.writeRecord(ctx, b.table, part, b.read[part], end)
+		return r, err
+	})
+	after = noneSent
+	for part, r := range written {
+		br.known[br.key(b.table, part)] = r.saved
+		after = min(after, r.from)
+	}
 	return after, errors.Join(errs...)
 }
 
@@ -465,10 +454,11 @@ func (br *batchRecords) isFirstRowUnpublished(ctx context.Context, t *table, par
 // writeRecord decides whether the previous batch of one partition was interrupted, and writes the record of the new batch. after is as
 // for follow.
 //
-// known is the last record of the partition that this session has written. writeRecord assumes that it is current, which saves a read. If
-// another instance has written one since, the write fails. It then reads that record, and decides again.
-func (br *batchRecords) writeRecord(ctx context.Context, key string, known savedRecord, t *table, part int32, rows *unpublished, end uint64) (saved savedRecord, after uint64, err error) {
-	stream := t.Stream.Name
+// It assumes that the last record that this worker knows of the partition is current, which saves a read. If another instance has written one
+// since, the write fails. It then reads that record, and decides again.
+func (br *batchRecords) writeRecord(ctx context.Context, t *table, part int32, rows *unpublished, end uint64) (saved savedRecord, after uint64, err error) {
+	key, stream := br.key(t, part), t.Stream.Name
+	known := br.known[key]
 	// fresh means that this is the worker's first batch of the partition. A failover may have come since the last one, and lost marks.
 	fresh := known.Revision == 0
 	for {
@@ -508,7 +498,7 @@ func (br *batchRecords) writeRecord(ctx context.Context, key string, known saved
 			return known, 0, err
 		}
 		// If this worker has lost its locks, other may be the record of a batch that is running elsewhere. That must not be overwritten.
-		if err := br.db.confirmLocks(ctx, time.Now().Add(maxLease)); err != nil {
+		if err := br.db.confirmLocks(ctx); err != nil {
 			return known, 0, err
 		}
 		if known.Revision != 0 && other.Revision == 0 {

@@ -1,15 +1,15 @@
 package poller
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
+	"iter"
 	"maps"
 	"math"
 	"slices"
 	"sync"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 )
@@ -162,48 +162,52 @@ func unpack(list []byte) (ids []int64) {
 // readRecords returns the batch records of locked partitions. A record that is missing, or is about another stream, is returned
 // empty.
 func (br *batchRecords) readRecords(ctx context.Context, t *table, parts []int32) (map[int32]savedRecord, error) {
-	records, err := eachRecord(parts, func(part int32) (savedRecord, error) {
+	records, errs := eachPartition(slices.Values(parts), func(part int32) (savedRecord, error) {
 		n, err := br.getRecord(ctx, t, br.key(t, part))
 		if n.Stream != t.Stream.Name {
 			n.batchRecord = batchRecord{Stream: t.Stream.Name}
 		}
 		return n, err
 	})
-	if err != nil {
-		return nil, err
+	if len(errs) > 0 {
+		return nil, errs[0]
 	}
 	// If this worker has lost its locks, these may be the records of a batch that is running elsewhere. They must not be overwritten.
-	return records, br.db.confirmLocks(ctx, time.Now().Add(maxLease))
+	return records, br.db.confirmLocks(ctx)
 }
 
 // putRecords writes batch records that readRecords has returned, and puts their new revisions into records. After an error, only some
 // of them may have been written, and the caller must not use records any more.
 func (br *batchRecords) putRecords(ctx context.Context, t *table, records map[int32]savedRecord) error {
-	written, err := eachRecord(slices.Collect(maps.Keys(records)), func(part int32) (n savedRecord, err error) {
+	written, errs := eachPartition(maps.Keys(records), func(part int32) (n savedRecord, err error) {
 		n = records[part]
 		n.Version, err = br.putRecord(ctx, t, br.key(t, part), n.batchRecord, n.Version)
 		return n, retryIfChanged(err)
 	})
 	maps.Copy(records, written)
-	return err
+	return cmp.Or(errs...)
 }
 
-// eachRecord calls do for all partitions at once, waits for every call, and returns the first error. A failure cancels no other call. The map has
-// an entry for each partition, also for one whose call has failed, so it is valid only without an error.
-func eachRecord(parts []int32, do func(part int32) (savedRecord, error)) (map[int32]savedRecord, error) {
+// eachPartition calls do for all partitions at once, and waits for every call. A failure cancels no other call. It returns the results of the
+// calls that have succeeded, and the errors of the others in the order in which they came.
+func eachPartition[T any](parts iter.Seq[int32], do func(part int32) (T, error)) (results map[int32]T, errs []error) {
 	var (
-		all errgroup.Group
+		all sync.WaitGroup
 		mu  sync.Mutex
 	)
-	records := make(map[int32]savedRecord, len(parts))
-	for _, part := range parts {
-		all.Go(func() error {
-			n, err := do(part)
+	results = map[int32]T{}
+	for part := range parts {
+		all.Go(func() {
+			result, err := do(part)
 			mu.Lock()
 			defer mu.Unlock()
-			records[part] = n
-			return err
+			if err != nil {
+				errs = append(errs, err)
+			} else {
+				results[part] = result
+			}
 		})
 	}
-	return records, all.Wait()
+	all.Wait()
+	return results, errs
 }

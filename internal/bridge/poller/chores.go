@@ -76,7 +76,7 @@ func (c *chores) open(ctx context.Context, found survey, strict bool) error {
 }
 
 // prepareBucket refuses a source that was published from a slot, and records in the bucket that this one is polled. It sets
-// presence.me, by which other instances recognize the source. It also removes entries of the bucket that are not needed any more.
+// the token by which other instances recognize the source. It also removes entries of the bucket that are not needed any more.
 func (c *chores) prepareBucket(ctx context.Context) error {
 	if err := c.res.Records().CheckKind(ctx); err != nil {
 		return err

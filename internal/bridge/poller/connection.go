@@ -103,13 +103,12 @@ func (db *connection) withSQL(ctx context.Context, use func() error) error {
 // ping is a statement that does nothing. If PostgreSQL answers it, the connection is alive, so the batch's transaction still has its locks.
 const ping = "-- ping"
 
-// confirmLocks checks that the batch still has its locks, by a ping in its transaction. It returns an error if PostgreSQL does not answer
-// before the deadline.
-func (db *connection) confirmLocks(ctx context.Context, deadline time.Time) error {
-	return db.confirmLocksBy(ctx, ping, deadline)
+// confirmLocks checks that the batch still has its locks, by a ping in its transaction. PostgreSQL must answer within maxLease.
+func (db *connection) confirmLocks(ctx context.Context) error {
+	return db.confirmLocksBy(ctx, ping, time.Now().Add(maxLease))
 }
 
-// confirmLocksBy is confirmLocks, but sends the given statement instead of a ping. It goes on if ctx ends, for example at a shutdown.
+// confirmLocksBy is confirmLocks with a given statement and deadline. It goes on if ctx ends, for example at a shutdown.
 // Cancelling the statement would close the connection, and the rows that are already stored could not be marked.
 func (db *connection) confirmLocksBy(ctx context.Context, statement string, deadline time.Time) error {
 	ctx, cancel := context.WithDeadline(context.WithoutCancel(ctx), deadline)

@@ -9,11 +9,30 @@
 // If a worker fails between publishing and marking, its batch is interrupted. The rows are still unpublished in the table, and the next
 // worker that locks their partition continues. It recognizes rows that the stream already has (see batchRecord).
 //
-// Three types divide the work. A worker publishes batches. The chores are what an instance does only once, and run in the goroutine and
-// on the connection of its first worker. A session is what the workers share. An error that ends it stops all workers, and
-// a new session begins unless the error is permanent.
+// # Types and goroutines
 //
-// The comments use these words:
+// Each of these types owns its fields. Other types call its methods, and use its parts only if it lends them.
+//
+//	Starter         the caller's goroutine: owns Streams, and what else one session leaves to the next
+//	session         the same goroutine: creates what the workers share, and starts them
+//	worker          one goroutine each: makes passes and batches, and owns the memory budget and the next five
+//	  connection    the connection to PostgreSQL, its settings and its lock
+//	  table         an outbox: its statements, layout and mapping, and the size of its next batch
+//	  parkedRows    the entries of parked rows
+//	  batchRecords  the last batch record of each partition
+//	  sender        the preparer, the publisher, and all that is in flight
+//	chores          the first worker's goroutine: what an instance does only once, and when it has last done it
+//	  requests      the open requests of commands
+//	rollbackSearch  a goroutine of its own: the last marked rows, which it looks for in the streams
+//
+// The chores and the requests know their worker only as a firstWorker. The workers share presence, lull, fullStreams, setbacks, Streams,
+// and the progress of each outbox, which are safe for that. An error that ends a session stops all workers, and a new session begins unless
+// the error is permanent.
+//
+// The table is an exception: the other parts of its worker read its fields, and a batch sets those that it leaves to the next. A batch, a row,
+// the records and the other small types are plain data, which the parts of one worker fill in and pass to each other.
+//
+// # Words
 //
 //   - The mark is the column that shows a row as published, such as published_at. To finish a row is to mark or delete it.
 //   - A row is due if it is unpublished, its due time (if any) has come, and it does not wait behind a parked row.

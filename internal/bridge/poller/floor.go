@@ -13,7 +13,7 @@ import (
 //
 // New rows can appear below the floor: they commit late, a sequence is restarted, or the application chooses the values. Two rules keep
 // them from being missed. A batch always reads its partitions from the beginning. And some searches ignore the floor: the quicker such a
-// search is, the sooner the next one follows (see searched).
+// search is, the sooner the next one follows (see searched). The workers share it, under mu.
 type floor struct {
 	mu sync.Mutex
 	// orderValue is the floor itself: the order value of the oldest due row that the last search has found. If the outbox is quiet (see

@@ -23,7 +23,7 @@ const (
 // It begins after lullAfter without a row. It ends with the next row, or if the first worker is late with a poll.
 //
 // A short lull spreads the polls evenly while rows arrive one by one. When a worker begins a pass, those whose last pass was empty wait
-// briefly. A poll right after another one would find little, and leave a longer gap afterwards.
+// briefly. A poll right after another one would find little, and leave a longer gap afterwards. The workers share it, under mu.
 type lull struct {
 	// short is how long a short lull lasts: twice poll.min_delay, but at most poll.max_delay.
 	short time.Duration

@@ -34,7 +34,7 @@ type mappingRecord struct {
 	kvrecord.Version `json:"-"`
 }
 
-// agreement is what a worker knows about the mapping record of a table.
+// agreement is what a worker knows about the mapping record of a table. It is part of the table, which sets its fields.
 type agreement struct {
 	// agreed is set while the recorded mapping is this worker's. Only then may it publish the table.
 	// refused is set once it has logged that other instances still use another mapping.
@@ -229,8 +229,7 @@ func (t *table) askForMapping(ctx context.Context, r mappingRecord, replace repl
 	return err
 }
 
-// unlessChanged returns err, unless that only says that another instance has written the record first. That is no fault, because the
-// next check reads the record again.
+// unlessChanged returns err, unless that only says that another instance has written a record or an entry first.
 func unlessChanged(err error) error {
 	if errors.Is(err, publish.ErrChanged) {
 		return nil

@@ -67,7 +67,6 @@ func (s *sender) lossOr(ctx context.Context, b *batch, failed error) error {
 // release records in the bucket that parked rows have been stored after a retry. If that fails, those rows are not marked, nor are the later
 // rows of their aggregates. The next batch finds them in the stream, and tries again.
 func (s *sender) release(ctx context.Context, b *batch) error {
-	isReleased := func(r *row) bool { return r.finished && r.parked != nil && r.parked.State != parking.Discarded }
 	if !slices.ContainsFunc(b.rows, isReleased) {
 		return nil
 	}
@@ -84,13 +83,17 @@ func (s *sender) release(ctx context.Context, b *batch) error {
 	return err
 }
 
-// recordReleased sets the state Released for each row of a batch that has an entry in the bucket, and whose message is now
-// stored. It runs before the rows are marked. If the batch is interrupted in between, the next one finds the messages in the
-// stream and marks the rows. In the other order, an interruption would leave an entry that waits for a row that no batch
-// reads again.
+// isReleased reports whether a row has an entry in the bucket, and its message is now stored.
+func isReleased(r *row) bool {
+	return r.finished && r.parked != nil && r.parked.State != parking.Discarded
+}
+
+// recordReleased sets the entries of a batch's released rows to Released. It runs before the rows are marked. If the batch is interrupted in
+// between, the next one finds the messages in the stream and marks the rows. In the other order, an interruption would leave an entry that
+// waits for a row that no batch reads again.
 func (s *sender) recordReleased(ctx context.Context, b *batch) error {
 	for _, r := range b.rows {
-		if r.parked != nil && r.parked.State != parking.Discarded && r.finished {
+		if isReleased(r) {
 			released := *r.parked
 			released.State = parking.Released
 			s.write(&released, time.Now())

@@ -12,7 +12,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
-	"github.com/tidegate-cdc/tidegate/publish"
 )
 
 // requests holds the open requests of commands such as tidegate parked retry. A command writes its request to the bucket,
@@ -137,6 +136,7 @@ func (q *requests) retryOrDiscard(ctx context.Context, r *request) (changed, don
 	answer := parking.Answer{Refused: map[int]string{}, Finished: len(r.Rows), Done: true}
 	for i, ref := range r.Rows {
 		entry := q.parked.named(ref.Name)
+		t := q.tableOf(entry)
 		switch {
 		case entry == nil:
 			if r.Action == parking.Discard {
@@ -146,19 +146,20 @@ func (q *requests) retryOrDiscard(ctx context.Context, r *request) (changed, don
 			if r.Action == parking.Retry {
 				answer.Refused[i] = parking.RefusedAlready(parking.Discarded) + ", or was marked or deleted in its table"
 			}
-		case entry.IsAsSeen(ref) && r.Action == parking.Retry && q.tableOf(entry) == nil:
+		case entry.IsAsSeen(ref) && r.Action == parking.Retry && t == nil:
 			answer.Refused[i] = parking.RefusedUnconfigured(entry.Table)
-		case entry.IsAsSeen(ref) && q.tableOf(entry) != nil && !q.tableOf(entry).agreed:
+		case entry.IsAsSeen(ref) && t != nil && !t.agreed:
 			// This instance's mapping is not the recorded one, and may not find the row. So the request stays open, for another instance or
 			// a later call.
 			answer.Done = false
-		case q.needsTable(r, entry, ref) && q.setbacks.has(q.tableOf(entry)):
+		case t != nil && (r.Action == parking.Retry && entry.IsAsSeen(ref) || entry.State == parking.Waiting) && q.setbacks.has(t):
+			// The next step reads the row's table, which is locked or has failed. Discarding a parked row needs only the bucket.
 			answer.Done = false
 		case entry.IsAsSeen(ref):
 			answer.Done = false
 			// A row whose retry is under way is not discarded, because a batch may be publishing it. The exception is a row of a table that is not
 			// configured, which no batch reads.
-			discard := r.Action == parking.Discard && (entry.State == parking.Parked || q.tableOf(entry) == nil)
+			discard := r.Action == parking.Discard && (entry.State == parking.Parked || t == nil)
 			if err := q.retryOrDiscardRow(ctx, entry, discard); err != nil {
 				return changed, false, q.containFor(ctx, entry, err)
 			}
@@ -188,13 +189,6 @@ func (q *requests) retryOrDiscard(ctx context.Context, r *request) (changed, don
 	return true, true, q.answer(ctx, r, &answer, 0)
 }
 
-// needsTable reports whether the next step of a request for a parked row reads the row's table. If so, that step has to wait while the
-// table is locked or has failed. Discarding a parked row needs only the bucket.
-func (q *requests) needsTable(r *request, entry *parking.Row, ref parking.Ref) bool {
-	retries := r.Action == parking.Retry && entry.IsAsSeen(ref)
-	return q.tableOf(entry) != nil && (retries || entry.State == parking.Waiting)
-}
-
 // containFor is contain for an error in handling a parked row: it sets back only the outbox of that row, and returns nil. If that
 // outbox is not configured, or if the error concerns the whole session, it returns the error.
 func (q *requests) containFor(ctx context.Context, entry *parking.Row, err error) error {
@@ -204,10 +198,10 @@ func (q *requests) containFor(ctx context.Context, entry *parking.Row, err error
 	return err
 }
 
-// tableOf returns the table of a parked row, nil if it is not configured.
+// tableOf returns the table of a parked row, nil if it is not configured or r is nil.
 func (q *requests) tableOf(r *parking.Row) *table {
 	for _, t := range q.tables {
-		if t.Table.Name == r.Table {
+		if r != nil && t.Table.Name == r.Table {
 			return t
 		}
 	}
@@ -237,11 +231,7 @@ func (q *requests) retryOrDiscardRow(ctx context.Context, entry *parking.Row, di
 			state = parking.Waiting
 		}
 	}
-	err := q.parked.amend(ctx, entry, func(r *parking.Row) { r.State, r.Remapped = state, 0 })
-	if errors.Is(err, publish.ErrChanged) {
-		return nil
-	}
-	return err
+	return unlessChanged(q.parked.amend(ctx, entry, func(r *parking.Row) { r.State, r.Remapped = state, 0 }))
 }
 
 // findStoredRows searches the stream for requested rows that were stored after the command found them missing. A repair
@@ -320,10 +310,7 @@ func (q *requests) publishNext(ctx context.Context, r *request) (changed, done b
 		if answer.From == 0 || answer.From > state.Last+1 {
 			answer.From = state.Last + 1
 			if revision, err = q.putAnswer(ctx, r, &answer, revision); err != nil {
-				if errors.Is(err, publish.ErrChanged) {
-					err = nil
-				}
-				return false, false, errorpolicy.FromNATS(err)
+				return false, false, errorpolicy.FromNATS(unlessChanged(err))
 			}
 		}
 		q.sender.allowAtomic(false)
@@ -360,10 +347,7 @@ func (q *requests) publishNext(ctx context.Context, r *request) (changed, done b
 // another instance has written first, that answer stays, and this is no error.
 func (q *requests) answer(ctx context.Context, r *request, a *parking.Answer, revision uint64) error {
 	_, err := q.putAnswer(ctx, r, a, revision)
-	if errors.Is(err, publish.ErrChanged) {
-		return nil
-	}
-	return errorpolicy.FromNATS(err)
+	return errorpolicy.FromNATS(unlessChanged(err))
 }
 
 func (q *requests) putAnswer(ctx context.Context, r *request, a *parking.Answer, revision uint64) (uint64, error) {

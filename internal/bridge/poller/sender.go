@@ -18,7 +18,7 @@ import (
 // sender builds the messages of a worker's rows, and sends those that the streams lack. It owns the publisher and all that is in flight.
 // It belongs to the worker's goroutine. Only whyOverdue runs in another, that of a time limit.
 type sender struct {
-	// These are the worker's, and the sender only calls their methods.
+	// The worker lends the sender these.
 	res     *instance.Resources
 	db      *connection
 	parked  *parkedRows
@@ -44,7 +44,7 @@ type sender struct {
 	acks      *publish.Acks
 	publisher *ordered.Publisher
 	atomics   *atomicSender
-	// openStreams holds the streams that the present publisher has been told of: see openStream. allStreams holds the streams of all
+	// openStreams holds the streams that the present publisher has been told of. allStreams holds the streams of all
 	// outboxes, by their names.
 	openStreams map[*publish.Stream]bool
 	allStreams  map[string]*publish.Stream
@@ -93,8 +93,8 @@ func (s *sender) maxInFlight() int { return max(1, s.res.Config.Publish.MaxInFli
 // tables.
 //
 // Late acknowledgements of their messages still arrive in s.acks. The new publisher ignores them, because each reply subject has a random
-// token that only the former knew. So they finish no row, although its message is stored. The batch record (for a requested row, the answer's
-// From) still covers that row, and the next attempt finds the message in the stream.
+// token that only the former knew. So such a row is not finished, although its message is stored. Its batch record still lists it, and the
+// next batch finds the message in the stream. For a requested row, the answer's From does the same.
 func (s *sender) resetPublisher() {
 	c := s.res.Config.Publish
 	s.retries = map[string]uint64{}
@@ -104,14 +104,6 @@ func (s *sender) resetPublisher() {
 	})
 	s.publisher.Open(nil, &publish.Tail{Stream: s.res.Bucket})
 	s.openStreams = map[*publish.Stream]bool{}
-}
-
-// openStream lets the publisher send to a stream. Each is opened when it is first needed, because there may be one for each outbox.
-func (s *sender) openStream(stream *publish.Stream) {
-	if !s.openStreams[stream] {
-		s.openStreams[stream] = true
-		s.publisher.Open(nil, &publish.Tail{Stream: stream})
-	}
 }
 
 // checkStreams checks each stream for lost messages, if its full check is due. It also runs while there is nothing to
@@ -166,7 +158,7 @@ func (s *sender) whileLocked(ctx context.Context, stream *publish.Stream, first 
 			case <-time.After(pingEvery):
 			}
 			asked := time.Now()
-			if err := s.db.confirmLocks(ctx, confirmed.Add(lease)); err != nil {
+			if err := s.db.confirmLocksBy(ctx, ping, confirmed.Add(lease)); err != nil {
 				cancel(err)
 				s.res.Conn.Drop()
 				lockErr <- err
@@ -176,7 +168,10 @@ func (s *sender) whileLocked(ctx context.Context, stream *publish.Stream, first 
 		}
 	}()
 
-	s.openStream(stream)
+	if !s.openStreams[stream] { // each is opened when it is first needed, because there may be one for each outbox
+		s.openStreams[stream] = true
+		s.publisher.Open(nil, &publish.Tail{Stream: stream})
+	}
 	err := send(ctx)
 	if err != nil {
 		err = s.drain(ctx, err)

@@ -87,7 +87,7 @@ func (s *setbacks) lock(name string, seen, tried bool) {
 		b.pause = max(b.pause, retryFirst)
 		b.postpone()
 	}
-	b.why = whyLocked(name)
+	b.why = "rows of " + name + " are not published while another session locks the table"
 	b.locked, b.lockSeen = true, seen
 	b.failed = false
 	s.byTable[name] = b
@@ -144,10 +144,6 @@ func (s *setbacks) end(name string) {
 func (b *setback) postpone() {
 	b.retryAt = time.Now().Add(b.pause)
 	b.pause = min(max(2*b.pause, retryFirst), retryMost)
-}
-
-func whyLocked(name string) string {
-	return "rows of " + name + " are not published while another session locks the table"
 }
 
 // showLock reports to health that a table is locked, and why. An empty reason ends the report.

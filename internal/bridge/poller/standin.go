@@ -28,9 +28,7 @@ const (
 // The stand-in has a connection only while it is needed, and the bridge goes on if it gets none. It does not renew this
 // instance's claim to the source, because a renewal should show that the workers are alive.
 func (p *presence) standIn(ctx context.Context, r *instance.Resources) (stop func()) {
-	ctx, cancel := context.WithCancel(ctx)
-	var running sync.WaitGroup
-	running.Go(func() {
+	return inBackground(ctx, func(ctx context.Context) {
 		for p.awaitLateness(ctx, nil) {
 			if err := p.answerWhileLate(ctx, r); err != nil && ctx.Err() == nil {
 				r.Log.Debug("cannot listen for other sources while the workers are busy", "error", err)
@@ -38,6 +36,13 @@ func (p *presence) standIn(ctx context.Context, r *instance.Resources) (stop fun
 			}
 		}
 	})
+}
+
+// inBackground calls run in a new goroutine. stop ends its context, and waits for it.
+func inBackground(ctx context.Context, run func(context.Context)) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var running sync.WaitGroup
+	running.Go(func() { run(ctx) })
 	return func() {
 		cancel()
 		running.Wait()

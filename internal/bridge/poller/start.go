@@ -3,7 +3,6 @@ package poller
 import (
 	"context"
 	"errors"
-	"sync"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -19,7 +18,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// Starter begins the sessions of a polling source, and keeps what one session leaves to the next.
+// Starter begins the sessions of a polling source, and keeps what one session leaves to the next. It owns its fields, and only the
+// goroutine that calls Run uses it.
 type Starter struct {
 	res     *instance.Resources
 	fitness *fitness.Checker
@@ -214,24 +214,15 @@ func (s *Starter) awaitReadable(ctx context.Context, sql *pgx.Conn, locked map[s
 // While the check fails, the instance is not ready, but it still polls. A failed check is repeated until it passes or stop
 // is called.
 func (s *Starter) checkPoller(ctx context.Context) (stop func()) {
-	ctx, cancel := context.WithCancel(ctx)
-	done := func() bool {
+	done := func(ctx context.Context) bool {
 		err := s.fitness.FirstRow(ctx)
 		return ctx.Err() != nil || fitness.Show(s.res.Health, s.res.Log, err)
 	}
-	var checking sync.WaitGroup
-	needsCheck := !s.res.ForCommand && !s.res.Health.WasReady()
-	if needsCheck && !done() {
-		checking.Go(func() {
-			for retry.Sleep(ctx, fitness.CheckEvery) == nil {
-				if done() {
-					return
-				}
-			}
-		})
+	if s.res.ForCommand || s.res.Health.WasReady() || done(ctx) {
+		return func() {}
 	}
-	return func() {
-		cancel()
-		checking.Wait()
-	}
+	return inBackground(ctx, func(ctx context.Context) {
+		for retry.Sleep(ctx, fitness.CheckEvery) == nil && !done(ctx) {
+		}
+	})
 }

@@ -97,13 +97,14 @@ func (r *streamRecord) verifyWith(ctx context.Context, v *publish.Verifier, how 
 }
 
 // Streams holds what the streams have acknowledged to this process. It outlives sessions, because NATS may lose the stream records
-// together with the messages. The zero value is ready for use.
+// together with the messages. The zero value is ready for use. The Starter owns it, and the workers only look streams up in it.
 type Streams struct{ byName map[string]*watchedStream }
 
 // of returns the records of a stream. Load must have been called.
 func (s *Streams) of(name string) *watchedStream { return s.byName[name] }
 
-// watchedStream holds two stream records of one stream: what this process knows, and what the bucket has. The workers share it.
+// watchedStream holds two stream records of one stream: what this process knows, and what the bucket has. The workers share it,
+// and its methods take mu. Between sessions, Streams sets its fields without that.
 type watchedStream struct {
 	conn *publish.Conn
 	key  kvrecord.Record[streamRecord]

@@ -13,7 +13,7 @@ import (
 
 // timeLimit cancels a batch after batchTimeout. The limit is extended while the batch makes progress in searching the stream
 // for the messages of an interrupted batch. Other writers may have stored any number of messages since then. With a fixed
-// limit, every batch could run out of time in the same search.
+// limit, every batch could run out of time in the same search. The batch's goroutine uses it, and the timer's only cancels or resets it.
 type timeLimit struct {
 	timer      *time.Timer
 	cancel     context.CancelCauseFunc
@@ -38,11 +38,11 @@ func newTimeLimit(ctx context.Context, cause func() error) (context.Context, *ti
 
 // extend restarts the time limit, at most once in pingEvery. It first confirms that the batch still has its locks. That
 // statement also keeps PostgreSQL from ending the transaction as idle.
-func (l *timeLimit) extend(ctx context.Context, confirmLocks func(context.Context, time.Time) error) error {
+func (l *timeLimit) extend(ctx context.Context, confirmLocks func(context.Context) error) error {
 	if time.Since(l.extendedAt) < pingEvery {
 		return nil
 	}
-	if err := confirmLocks(ctx, time.Now().Add(maxLease)); err != nil {
+	if err := confirmLocks(ctx); err != nil {
 		return err
 	}
 	l.extendedAt = time.Now()

@@ -11,7 +11,7 @@ import (
 func TestBatchEndsAfterSilenceAndNotDuringALongRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, limit := newTimeLimit(t.Context(), new(sender).whyOverdue)
-		locked := func(context.Context, time.Time) error { return nil }
+		locked := func(context.Context) error { return nil }
 		for range 10 {
 			<-time.After(batchTimeout / 2)
 			if err := errors.Join(ctx.Err(), limit.extend(ctx, locked)); err != nil {

@@ -13,7 +13,7 @@ import (
 )
 
 // worker publishes the outboxes of a source on one connection, one batch after the other. It has a goroutine of its own, and no other
-// calls its methods. It creates its parts, and lets them do the steps of a batch.
+// calls its methods. It owns the fields up to proven, and lends its parts to each other and to the chores.
 type worker struct {
 	res     *instance.Resources
 	db      *connection
