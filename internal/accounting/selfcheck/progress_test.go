@@ -111,12 +111,13 @@ func TestARowIsFoundOnceAndOnlyByItsOwnMessage(t *testing.T) {
 	const odd = "a/b@c d"
 	oddKey := string(event.AppendKey(nil, []byte(odd), event.Undated))
 	wanted := &rows{unmatched: map[string]uint64{"1": 100, "2": 100, oddKey: 100}}
-	s := search{source: "app", byTable: map[string]*rows{"a": wanted, "b": {}}, left: 3}
+	s := search{byTable: map[string]*rows{"a": wanted, "b": {}}}
+	s.Source, s.Name, s.Unfound = "app", idOf, map[string]map[string]uint64{"a": wanted.unmatched, "b": {}}
 	for _, msgID := range []string{"app/a/1@5", "app/a/1@6", "app/b/2", "app/a/2" + event.LeftMark, "app/a/3"} {
 		s.match(&publish.Message{Header: nats.Header{nats.MsgIdHdr: {msgID}}})
 	}
-	if got := classifyUnmatched(wanted, cutAt(1)).missing; s.left != 2 || !slices.Equal(got, []string{"2", odd}) {
-		t.Errorf("%d rows are looked for, and %q are missing", s.left, got)
+	if got := classifyUnmatched(wanted, cutAt(1)).missing; len(wanted.foundAt) != 1 || !slices.Equal(got, []string{"2", odd}) {
+		t.Errorf("%d rows are found, and %q are missing", len(wanted.foundAt), got)
 	}
 }
 

@@ -47,7 +47,7 @@ type rows struct {
 }
 
 // idOf returns the encoded id in a key (event.AppendKey). The time in a key is ignored, because created_at can change.
-func idOf(key string) string {
+func idOf(_, key string) string {
 	id, _, _ := strings.Cut(key, "@")
 	return id
 }
@@ -158,7 +158,7 @@ func (r *Round) excuse(ctx context.Context, outboxes []*outbox) error {
 			case row.Key == "":
 				o.rows.excuseUpTo(row.Content.CommittedAt)
 			default:
-				delete(o.rows.unmatched, idOf(row.Key))
+				delete(o.rows.unmatched, idOf(o.name, row.Key))
 			}
 		}
 	}

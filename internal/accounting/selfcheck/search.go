@@ -5,17 +5,16 @@ import (
 	"errors"
 	"strings"
 
+	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/text/wildcard"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
 // search looks for the rows of some outboxes in the stream that they share.
 type search struct {
-	source  string
+	missing.Search[uint64]
 	stream  *publish.Stream
 	byTable map[string]*rows
-	// left counts the rows that are not found yet.
-	left int
 	// removed is the highest stream sequence at which the search has met a hole, where a message was removed. It is copied to each
 	// outbox's rows.removed.
 	removed uint64
@@ -36,16 +35,17 @@ func (r *Round) search(ctx context.Context, stream *publish.Stream, outboxes []*
 		return err
 	}
 
-	s := search{source: r.Source.Config.Source.Name, stream: stream, byTable: map[string]*rows{}}
-	likely, earliest := last, last
+	s := search{stream: stream, byTable: map[string]*rows{}}
+	s.Search = missing.Search[uint64]{Source: r.Source.Config.Source.Name, Unfound: map[string]map[string]uint64{}, Name: idOf, CountsRedeliveries: true}
+	likely, earliest, wanted := last, last, 0
 	for _, o := range outboxes {
-		s.byTable[o.name] = &o.rows
-		s.left += len(o.rows.unmatched)
+		s.byTable[o.name], s.Unfound[o.name] = &o.rows, o.rows.unmatched
+		wanted += len(o.rows.unmatched)
 		likely = min(likely, o.record.ReadFrom)
 		earliest = min(earliest, o.record.Earlier.Seq)
 	}
 
-	if last-earliest > uint64(messagesPerRow*s.left+fewMessages) { //nolint:gosec // a count
+	if last-earliest > uint64(messagesPerRow*wanted+fewMessages) { //nolint:gosec // a count
 		if err := s.readOwnSubjects(ctx, outboxes, earliest, likely, last); err != nil {
 			r.Source.Log.Debug("cannot read the subjects of an outbox; reading all subjects", "stream", stream.Name, "error", err)
 		}
@@ -63,7 +63,7 @@ func (r *Round) search(ctx context.Context, stream *publish.Stream, outboxes []*
 	for _, o := range outboxes {
 		o.rows.removed = s.removed
 	}
-	if s.left == 0 {
+	if s.Done() {
 		return nil
 	}
 	return outboxes[0].checkSameStream(ctx, r.confirmed)
@@ -75,7 +75,7 @@ func (r *Round) search(ctx context.Context, stream *publish.Stream, outboxes []*
 // For example, a stream with only max_age holds sequences 10 to 50, except 30. Expiry explains 1 to 9, but not 30. So s.removed goes from
 // 30 to 9.
 func (s *search) discountDeleted(ctx context.Context, conn *publish.Conn) error {
-	if s.left == 0 || s.removed == 0 {
+	if s.Done() || s.removed == 0 {
 		return nil
 	}
 
@@ -158,7 +158,7 @@ func (s *search) readUntilFound(ctx context.Context, filtered *publish.Stream, w
 // read reads the messages with sequences above after and up to last, and matches them with rows. It stops when all rows are found. It
 // uses no subject filter, so a sequence that it does not get must have been removed. It raises s.removed to the highest such sequence.
 func (s *search) read(ctx context.Context, after, last uint64) error {
-	if s.left == 0 || after >= last {
+	if s.Done() || after >= last {
 		return nil
 	}
 	for m, err := range s.stream.Read(ctx, after, last) {
@@ -170,7 +170,7 @@ func (s *search) read(ctx context.Context, after, last uint64) error {
 		}
 		after = m.Seq
 		s.match(m)
-		if s.left == 0 {
+		if s.Done() {
 			return nil
 		}
 	}
@@ -180,20 +180,13 @@ func (s *search) read(ctx context.Context, after, last uint64) error {
 	return nil
 }
 
-// match counts the row of a message as found, if it is one that the search wants. The departure of a moved feature does not count,
-// because its event may still be missing. match also moves mostlyBy to the message, until nine in ten rows of the outbox are found.
+// match strikes the row of a message, if the search wants it. It moves mostlyBy to the message, until nine in ten rows of the outbox are found.
 func (s *search) match(m *publish.Message) {
-	msgID, ours := m.ID(s.source)
-	rows := s.byTable[msgID.Table]
-	if !ours || rows == nil || msgID.Left {
+	id, _, struck := s.Take(m)
+	if !struck {
 		return
 	}
-	id := idOf(msgID.Key)
-	if _, wanted := rows.unmatched[id]; !wanted {
-		return
-	}
-	delete(rows.unmatched, id)
-	s.left--
+	rows := s.byTable[id.Table]
 	rows.foundAt = append(rows.foundAt, m.Seq)
 	if len(rows.foundAt) <= 9*len(rows.unmatched) {
 		rows.mostlyBy = m.Seq

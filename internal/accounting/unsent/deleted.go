@@ -38,47 +38,22 @@ func dropPublished(ctx context.Context, src *source.Source, conn *publish.Conn, 
 	if err != nil {
 		return err
 	}
+	idOf := func(_, key string) string { return event.KeyID(key) }
 	for name, byTable := range byStream {
+		search := missing.Search[bool]{Source: src.Config.Source.Name, Unfound: byTable, Name: idOf, CountsRedeliveries: true}
 		for _, row := range parked {
-			dropID(byTable, row.Table, row.Key)
+			search.Strike(row.Table, row.Key)
 		}
-		if err := dropStoredIDs(ctx, src, conn, name, byTable); err != nil {
+		stream, err := conn.OpenStream(ctx, name, src.Subjects(name))
+		if errors.As(err, new(*publish.LostError)) { // a stream that is gone has no message
+			continue
+		}
+		if err == nil {
+			err = search.ReadAll(ctx, stream)
+		}
+		if err != nil {
 			return err
 		}
 	}
 	return nil
-}
-
-// dropStoredIDs takes those ids out of byTable that have a message in the named stream. It reads the stream from its beginning, until
-// no id is left. A stream that is gone has no message, and is no error.
-func dropStoredIDs(ctx context.Context, src *source.Source, conn *publish.Conn, name string, byTable map[string]map[string]bool) error {
-	stream, err := conn.OpenStream(ctx, name, src.Subjects(name))
-	if errors.As(err, new(*publish.LostError)) {
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	state, err := stream.Info(ctx)
-	if err != nil {
-		return err
-	}
-	for m, err := range stream.ReadWithRetry(ctx, max(state.First, 1)-1, state.Last) {
-		if err != nil || len(byTable) == 0 {
-			return err
-		}
-		if id, ok := missing.RowID(m, src.Config.Source.Name); ok {
-			dropID(byTable, id.Table, id.Key)
-		}
-	}
-	return nil
-}
-
-// dropID takes the id of a key out of a table's ids in byTable. It removes the table's entry with its last id, so byTable is empty
-// when all are found.
-func dropID(byTable map[string]map[string]bool, table, key string) {
-	delete(byTable[table], event.KeyID(key))
-	if len(byTable[table]) == 0 {
-		delete(byTable, table)
-	}
 }

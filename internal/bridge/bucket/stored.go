@@ -6,6 +6,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
+	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -16,7 +17,8 @@ import (
 // A session has one, and passes it each request to publish. The zero value is ready for use. One goroutine may use it at a time.
 type StoredRows struct {
 	request *parking.Request
-	// stored has the keys of the request, with true for those that have a message.
+	// search has the keys of the request that have no message so far, and stored the others.
+	search missing.Search[bool]
 	stored map[string]bool
 	// unread is the part of the stream that is still to be searched. It is nil until that is known.
 	unread *sequences
@@ -38,7 +40,7 @@ func (s *StoredRows) Find(ctx context.Context, res *instance.Resources, r *parki
 		return nil
 	}
 	if s.request != r {
-		s.begin(r)
+		s.begin(res.Config.Source.Name, r)
 	}
 	if s.unread == nil {
 		unread, err := storedSince(ctx, res.Conn, outbox.Stream, r.Compared)
@@ -57,7 +59,7 @@ func (s *StoredRows) Find(ctx context.Context, res *instance.Resources, r *parki
 		if err != nil {
 			return err
 		}
-		s.take(m, res.Config.Source.Name, earlier)
+		s.take(m, earlier)
 		s.unread.after = m.Seq
 	}
 	s.unread.after = s.unread.last
@@ -81,7 +83,7 @@ func (s *StoredRows) skipSearched(stream string) {
 
 // begin replaces the request. If the search for the command's previous request has shown that no other process publishes its rows,
 // there is nothing to search. Otherwise each request of a large repair would read the messages of all earlier ones.
-func (s *StoredRows) begin(r *parking.Request) {
+func (s *StoredRows) begin(source string, r *parking.Request) {
 	needless := s.isComplete() && !s.overtaken && r.Follows(s.request)
 	earlier := s.earlier
 	if s.request == nil || !s.request.More {
@@ -92,10 +94,12 @@ func (s *StoredRows) begin(r *parking.Request) {
 		s.unread = &sequences{}
 		return
 	}
-	s.stored = make(map[string]bool, len(r.Keys))
+	keys := make(map[string]bool, len(r.Keys))
 	for _, key := range r.Keys {
-		s.stored[key] = false
+		keys[key] = true
 	}
+	s.stored = map[string]bool{}
+	s.search = missing.Search[bool]{Source: source, Unfound: map[string]map[string]bool{r.Table: keys}, CountsRedeliveries: false}
 }
 
 func (s *StoredRows) isComplete() bool { return s.unread != nil && s.unread.after >= s.unread.last }
@@ -118,26 +122,21 @@ func storedSince(ctx context.Context, conn *publish.Conn, stream *publish.Stream
 	return unseen, err
 }
 
-// take counts a message as a comparison does: a redelivery is not the row's own message, nor is the one for the place that a feature has left.
-func (s *StoredRows) take(m *publish.Message, source string, earlier *searched) {
-	id, ours := m.ID(source)
-	isRowsOwn := id.Run == "" && !id.Left
-	if !ours || !isRowsOwn {
+// take counts a message as a comparison does: a redelivery is not the row's own message.
+func (s *StoredRows) take(m *publish.Message, earlier *searched) {
+	id, ofRow, struck := s.search.Take(m)
+	if !ofRow {
 		return
+	}
+	if struck {
+		s.stored[id.Key] = true
 	}
 
 	// A message that is not late is a new event, and a repair's is from an earlier request.
 	late, compared := m.Header.Get(event.HeaderLate), s.request.Compared
 	isFromReplay := late != "" && late != event.LateRepair
 	earlier.add(&id, isFromReplay)
-	if id.Table != s.request.Table {
-		return
-	}
-
-	if _, requested := s.stored[id.Key]; requested {
-		s.stored[id.Key] = true
-	}
-	if isFromReplay && compared != nil && m.At.After(compared.StoredAt) {
+	if id.Table == s.request.Table && isFromReplay && compared != nil && m.At.After(compared.StoredAt) {
 		s.overtaken = true
 	}
 }

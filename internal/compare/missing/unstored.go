@@ -66,42 +66,18 @@ type Sought struct {
 // DropStored removes the rows that have a message in a stream, also from before created_at was mapped. It reads the stream once for all tables,
 // by whose names byTable is, and stops when no row is left.
 func DropStored(ctx context.Context, st *publish.Stream, source string, byTable map[string]Sought) error {
-	left := 0
+	search := Search[string]{Source: source, Unfound: map[string]map[string]string{}, CountsRedeliveries: true}
 	redated := map[[2]string]string{} // the keys, by their table and by what they were without a time
 	for table, s := range byTable {
-		left += len(s.Keys.Labels)
+		search.Unfound[table] = s.Keys.Labels
 		for key := range s.Keys.Labels {
 			if s.As.isRedated(key) {
 				redated[[2]string{table, undated(key)}] = key
 			}
 		}
 	}
-	if left == 0 {
-		return nil
-	}
-
-	state, err := st.Info(ctx)
-	if err != nil {
-		return err
-	}
-	for m, err := range st.ReadWithRetry(ctx, max(state.First, 1)-1, state.Last) {
-		if err != nil {
-			return err
-		}
-		id, ofRow := RowID(m, source)
-		s, isSought := byTable[id.Table]
-		if !ofRow || !isSought {
-			continue
-		}
-		if key := cmp.Or(redated[[2]string{id.Table, id.Key}], id.Key); s.Keys.Labels[key] != "" {
-			delete(s.Keys.Labels, key)
-			left--
-		}
-		if left == 0 {
-			break
-		}
-	}
-	return nil
+	search.Name = func(table, key string) string { return cmp.Or(redated[[2]string{table, key}], key) }
+	return search.ReadAll(ctx, st)
 }
 
 // IDs returns the ids of the rows that have a label.
