@@ -154,10 +154,11 @@ func (t *Table) BindColumns(cols []Column) (*Binding, error) {
 	}
 	b.absent = t.absent(wants, cols)
 	for n, w := range wants {
+		// A detected column may be missing without a word. One that the configuration asks for must exist, as that of an optional part does.
 		if w.must == detected && t.configures(w, defaults[n].column) {
 			w.must = optional
 		}
-		if slices.Contains(b.absent, w.key) {
+		if slices.Contains(b.absent, w.key) { // the table never had it, so the part counts as unmapped
 			w.column = ""
 		}
 		err := b.bindPart(w)
@@ -168,6 +169,7 @@ func (t *Table) BindColumns(cols []Column) (*Binding, error) {
 		wrong = cmp.Or(wrong, err)
 	}
 
+	// Without a column for the aggregate type, a row with NULL as aggregate id is no error: it belongs to sharedAggregate.
 	b.shares = t.Kind == KindEvent && b.name[partAggregateType] == ""
 	if b.shares {
 		b.notNull[partAggregateID] = false

@@ -66,24 +66,24 @@ func (s *Stream) startSieve(h Handler, e *TooLargeError, data []byte) bool {
 // sift passes the buffered bytes through the sieve, and hands the change over at its end. done is false while more bytes are needed. It
 // must run before the next Fill or Next of s.frames, which would drop those bytes.
 func (s *Stream) sift() (done bool, err error) {
-	v := s.sieve
-	v.write(s.frames.Rest())
-	if v.missing > 0 {
+	change := s.sieve
+	if whole := change.write(s.frames.Rest()); !whole {
 		return false, nil
 	}
-	s.sieve = nil
-	s.needsFlush = true
-	if v.value > 0 || len(v.head) > 0 {
-		return false, fmt.Errorf("%w: the row at %s ends within a value", wire.ErrMalformed, v.row.LSN)
+	s.sieve = nil                                                         // the next bytes begin another message
+	s.needsFlush = true                                                   // the handler receives the change below
+	if endsEarly := change.value > 0 || len(change.head) > 0; endsEarly { // a value or a header lacks bytes
+		return false, fmt.Errorf("%w: the row at %s ends within a value", wire.ErrMalformed, change.row.LSN)
 	}
-	if err := s.decode(v.out); err != nil {
-		return false, fmt.Errorf("decode message at %s: %w", v.row.LSN, err)
+	if err := s.decode(change.out); err != nil { // the rewritten change becomes s.msg
+		return false, fmt.Errorf("decode message at %s: %w", change.row.LSN, err)
 	}
-	return true, v.to.HandlePart(&s.msg, v.row, !v.incomplete)
+	hasAllWanted := !change.incomplete
+	return true, change.to.HandlePart(&s.msg, change.row, hasAllWanted)
 }
 
-// write takes the next bytes of the message. They may end anywhere, so headers are collected byte by byte.
-func (s *sieve) write(data []byte) {
+// write takes the next bytes of the message, and reports whether all have arrived. They may end anywhere, so headers are collected byte by byte.
+func (s *sieve) write(data []byte) (whole bool) {
 	s.missing -= len(data)
 	for len(data) > 0 {
 		n := min(s.value, len(data))
@@ -98,6 +98,7 @@ func (s *sieve) write(data []byte) {
 			s.readHeader()
 		}
 	}
+	return s.missing <= 0
 }
 
 // readHeader begins a tuple or a value, once its header is whole.

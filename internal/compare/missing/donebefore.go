@@ -38,6 +38,7 @@ func CountDoneBefore(ctx context.Context, tx pgx.Tx, of TableAndStream, w Window
 	return done, nil
 }
 
+// readDoneBefore sets done.Rows. It sets the fields about FromID only if a row can be named, and leaves them zero otherwise.
 func (t *table) readDoneBefore(ctx context.Context, tx pgx.Tx, done *DoneBefore) (err error) {
 	leftOut := outboxsql.And(t.publishedRows(), t.takenOver, t.filter.rows)
 	if done.Rows, err = t.countRows(ctx, tx, leftOut); err != nil || done.Rows == 0 {
@@ -47,9 +48,9 @@ func (t *table) readDoneBefore(ctx context.Context, tx pgx.Tx, done *DoneBefore)
 	var id string
 	var orderValues []string
 	if err = tx.QueryRow(ctx, t.firstIDQuery()).Scan(&id); err == nil {
-		orderValues, err = t.readOrderValues(ctx, tx, id, "")
+		orderValues, err = t.readOrderValues(ctx, tx, id, "") // as Window.FromID would read them
 	}
-	if errors.Is(err, pgx.ErrNoRows) {
+	if errors.Is(err, pgx.ErrNoRows) { // no row has an id and a place in the order, or the first one shares its id with a row that has no place
 		return nil
 	}
 	if err != nil {
