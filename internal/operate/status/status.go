@@ -13,7 +13,6 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/polled"
 	"github.com/tidegate-cdc/tidegate/internal/bridgestatus"
-	"github.com/tidegate-cdc/tidegate/internal/condition"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
@@ -45,52 +44,49 @@ const BetweenReads = time.Second
 // Read returns the status of the bridge at an address. If that has no recent report on the slot, Read inspects PostgreSQL itself.
 // It never fails: what cannot be read is noted in the result.
 func Read(ctx context.Context, cfg *config.Config, listen string) *Status {
-	st := &Status{}
-	st.addObstacles(ctx, cfg)
+	summary, answer, copying := readBridge(ctx, cfg, listen)
+	st := &Status{Summary: summary, Bridge: summary.Facts.Bridge, BridgeUnknown: summary.Facts.BridgeUnknown}
 
-	answer := st.askBridge(ctx, cfg, listen)
-	st.BridgeUnknown = st.Facts.BridgeUnknown
+	var reportedTables []changes.Status
 	if answer != nil {
-		st.Bridge = &answer.Bridge
-		st.Tables = answer.Tables
-		st.Slot = recentSlot(answer, cfg.Monitor.Interval)
+		reportedTables = answer.Tables
+		st.Slot, st.Server = recentSlot(answer, cfg.Monitor.Interval), answer.Server
 	}
-
 	if st.Slot == nil {
-		st.inspectSlot(ctx, cfg)
-	} else {
-		st.Server = answer.Server
+		if st.Slot, st.Server, st.Err = inspectSlot(ctx, cfg, st.Bridge, summary.Facts.Locks); st.Err != nil {
+			st.SlotUnknown = st.Err.Error()
+		}
 	}
-	st.readTables(ctx, cfg)
-	if st.copying {
+	if copying {
 		st.Slot = st.Slot.WhileCopying()
 	}
+	st.Tables, st.TablesSaved, st.TablesUnknown = completeTables(ctx, cfg, reportedTables)
 
 	f := &st.Facts
-	f.Config = cfg
-	f.Bridge = st.Bridge
 	f.Slot, f.PostgresErr = st.Slot, st.Err
 	f.Tables, f.TablesUnknown = st.Tables, st.TablesUnknown
-	if isSlotUnread(f) {
+	if isSlotUnread(st.Slot, st.Bridge) {
 		f.Undecodable = source.Undecodable(ctx, cfg, decodeFor)
 	}
-
-	st.summarize()
+	st.summarize() // it judges f, so it comes last
 	return st
 }
 
-// askBridge returns the answer of the configured bridge, or nil. It reads from the servers what no bridge reports.
-func (s *Summary) askBridge(ctx context.Context, cfg *config.Config, listen string) *bridgestatus.Status {
+// readBridge asks the configured bridge, and reads from the servers what no bridge reports. The summary is not judged yet, and answer is nil
+// without a bridge. copying means that the checkpoint was read, and is that of an initial copy or a replay.
+func readBridge(ctx context.Context, cfg *config.Config, listen string) (s Summary, answer *bridgestatus.Status, copying bool) {
+	s.Facts.Config = cfg
+	s.addObstacles(ctx, cfg) // first, so that no later read waits for each of Facts.Locks again
+
 	answer, err := Ask(ctx, cfg, listen)
 	if err != nil {
 		s.setUnanswered(err)
-		s.addProgress(ctx, cfg)
-		s.countUnsent(ctx, cfg)
-		return nil
+	} else if lacksProgress := s.complete(ctx, cfg, answer); !lacksProgress {
+		return s, answer, false
 	}
-
-	s.complete(ctx, cfg, answer)
-	return answer
+	copying = s.addProgress(ctx, cfg)
+	s.countUnsent(ctx, cfg)
+	return s, answer, copying
 }
 
 // recentSlot returns the report of a bridge that inspects its slot at an interval, or nil if it has no recent one.
@@ -104,19 +100,18 @@ func recentSlot(answer *bridgestatus.Status, interval time.Duration) *slotmonito
 	return answer.Slot
 }
 
-// inspectSlot reads the state of the slot from PostgreSQL.
-func (st *Status) inspectSlot(ctx context.Context, cfg *config.Config) {
+// inspectSlot reads the state of the slot from PostgreSQL. bridge may be nil. server may be known despite an error.
+func inspectSlot(ctx context.Context, cfg *config.Config, bridge *slotmonitor.Bridge, locks pgsession.TableLocks) (_ *slotmonitor.Report, server *slotmonitor.Server, _ error) {
 	o := bridgestatus.MonitorOptions(cfg, slog.New(slog.DiscardHandler))
-	o.Bridge = func(context.Context) *slotmonitor.Bridge { return st.Bridge }
-	o.Locks = st.Facts.Locks
-	o.SeenServer = func(server *slotmonitor.Server) { st.Server = server }
+	o.Bridge = func(context.Context) *slotmonitor.Bridge { return bridge }
+	o.Locks = locks
+	o.SeenServer = func(seen *slotmonitor.Server) { server = seen }
 
 	reports, err := slotmonitor.Once(ctx, o, BetweenReads)
 	if err != nil {
-		st.SlotUnknown, st.Err = err.Error(), err
-		return
+		return nil, server, err
 	}
-	st.Slot = &reports[0]
+	return &reports[0], server, nil
 }
 
 // decodeFor is how long PostgreSQL may take to show that it cannot decode the slot.
@@ -124,14 +119,14 @@ const decodeFor = 2 * time.Second
 
 // isSlotUnread reports whether a slot exists that no bridge reads, or whose bridge keeps failing although it has NATS.
 // Only then does Read try whether PostgreSQL can decode it.
-func isSlotUnread(f *condition.Facts) bool {
-	if f.Slot == nil || !f.Slot.Exists || f.Slot.Level == slotmonitor.Lost {
+func isSlotUnread(slot *slotmonitor.Report, bridge *slotmonitor.Bridge) bool {
+	if slot == nil || !slot.Exists || slot.Level == slotmonitor.Lost {
 		return false
 	}
-	if f.Bridge == nil {
-		return !f.Slot.Active
+	if bridge == nil {
+		return !slot.Active
 	}
-	return sessionFails(f.Bridge) && f.Bridge.NATSDown == ""
+	return sessionFails(bridge) && bridge.NATSDown == ""
 }
 
 // sessionFails reports whether the session of a bridge fails, so that it keeps starting new ones.
@@ -188,27 +183,19 @@ type Polled struct {
 
 // ReadPolled returns the status of a source without a slot.
 func ReadPolled(ctx context.Context, src *source.Source, listen string) *Polled {
-	st := &Polled{}
-	st.addObstacles(ctx, src.Config)
+	summary, answer, _ := readBridge(ctx, src.Config, listen)
+	st := &Polled{Summary: summary, Bridge: summary.Facts.Bridge, BridgeUnknown: summary.Facts.BridgeUnknown}
 
 	var reported *slotmonitor.Backlog
-	answer := st.askBridge(ctx, src.Config, listen)
-	st.BridgeUnknown = st.Facts.BridgeUnknown
 	if answer != nil {
-		st.Bridge = &answer.Bridge
 		reported = answer.Backlog
 	}
-
 	st.readBacklog(ctx, src, reported)
 	if st.Err == nil {
 		st.Server = readServer(ctx, src)
 	}
 
-	f := &st.Facts
-	f.Config = src.Config
-	f.Bridge = st.Bridge
-	f.Backlog, f.PostgresErr = st.Backlog, st.Err
-
+	st.Facts.Backlog, st.Facts.PostgresErr = st.Backlog, st.Err
 	st.summarize()
 	return st
 }

@@ -43,13 +43,14 @@ func readStored[T any](ctx context.Context, cfg *config.Config, read func(contex
 }
 
 // addProgress adds what no bridge reports: an open gap, and the state of the checkpoint. If NATS cannot be read, it adds only that error.
-func (s *Summary) addProgress(ctx context.Context, cfg *config.Config) {
+// It reports whether the checkpoint is that of an initial copy or a replay.
+func (s *Summary) addProgress(ctx context.Context, cfg *config.Config) (copying bool) {
 	gap, err := readStored(ctx, cfg, func(ctx context.Context, src *source.Source, conn *publish.Conn) (*records.OpenGap, error) {
 		if !cfg.Polls() {
 			cp, err := conn.ReadCheckpoint(ctx, cfg.Source.Name)
 			s.Facts.HasCheckpoint = cp != nil && !history.IsIntention(cp)
 			s.Facts.NoCheckpoint = !s.Facts.HasCheckpoint && err == nil
-			s.copying = cp != nil && cp.Phase != ""
+			copying = cp != nil && cp.Phase != ""
 		}
 		return records.Of(src, conn).ReadGap(ctx)
 	})
@@ -60,12 +61,13 @@ func (s *Summary) addProgress(ctx context.Context, cfg *config.Config) {
 	} else if kvrecord.Damage(err) != nil { // it may have been open
 		s.Facts.Gap = errorpolicy.Describe(err)
 	}
+	return copying
 }
 
 // complete copies the answer of a bridge into the summary. A bridge knows its parked rows only while it publishes. Otherwise complete reads them
-// from NATS, and overwrites their numbers in answer. For a standby it then reads the gap and the unsent rows too. If the parked rows cannot be
-// read, it sets Facts.ParkedUnknown, and reads no more.
-func (s *Summary) complete(ctx context.Context, cfg *config.Config, answer *bridgestatus.Status) {
+// from NATS, and overwrites their numbers in answer. If they cannot be read, it sets Facts.ParkedUnknown.
+// lacksProgress means that NATS has answered, and the bridge is a standby, which knows neither the gap nor the unsent rows.
+func (s *Summary) complete(ctx context.Context, cfg *config.Config, answer *bridgestatus.Status) (lacksProgress bool) {
 	s.Facts.Unsent = answer.Unsent
 	s.Skipped = answer.Skipped
 	s.Uncounted = answer.Uncounted
@@ -76,11 +78,12 @@ func (s *Summary) complete(ctx context.Context, cfg *config.Config, answer *brid
 	}
 
 	b := &answer.Bridge
+	s.Facts.Bridge = b
 	s.checkJetStream(ctx, cfg, b)
 
 	publishes := b.Role == string(health.RoleActive) && !sessionFails(b)
 	if publishes && !b.ParkedUnknown {
-		return
+		return false
 	}
 
 	rows, err := readStored(ctx, cfg, func(ctx context.Context, _ *source.Source, conn *publish.Conn) ([]*parking.Row, error) {
@@ -88,14 +91,10 @@ func (s *Summary) complete(ctx context.Context, cfg *config.Config, answer *brid
 	})
 	if err != nil {
 		s.Facts.ParkedUnknown, s.Facts.StoredErr = err.Error(), err
-		return
+		return false
 	}
 	countParked(b, rows)
-
-	if b.Role == string(health.RoleStandby) {
-		s.addProgress(ctx, cfg)
-		s.countUnsent(ctx, cfg)
-	}
+	return b.Role == string(health.RoleStandby)
 }
 
 // countParked replaces the bridge's numbers of parked rows with those of the stored rows.

@@ -35,8 +35,6 @@ type Summary struct {
 
 	// Facts is what the summary was judged from.
 	Facts condition.Facts `json:"-"`
-
-	copying bool // the checkpoint is that of an initial copy or a replay
 }
 
 // summarize judges the facts.

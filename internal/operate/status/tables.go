@@ -11,24 +11,24 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// readTables completes the bridge's report on tables. Only the active bridge has one; otherwise the checkpoint is read.
-func (st *Status) readTables(ctx context.Context, cfg *config.Config) {
+// completeTables completes the bridge's report on tables. Only the active bridge has one. Otherwise the checkpoint is read, which sets
+// saved, or else unknown to the reason why it cannot be read.
+func completeTables(ctx context.Context, cfg *config.Config, tables []changes.Status) (_ []changes.Status, saved bool, unknown string) {
 	var ledger changes.Ledger
-	if len(st.Tables) == 0 && len(cfg.Tables) > 0 {
+	if saved = len(tables) == 0 && len(cfg.Tables) > 0; saved {
 		var err error
 		ledger, err = readStored(ctx, cfg, func(ctx context.Context, src *source.Source, conn *publish.Conn) (changes.Ledger, error) {
 			return records.Of(src, conn).ReadLedger(ctx)
 		})
 		if err != nil {
-			st.TablesUnknown = err.Error()
-			return
+			return nil, false, err.Error()
 		}
-		st.TablesSaved = true
 	}
 
 	for _, t := range cfg.Tables {
-		if !slices.ContainsFunc(st.Tables, func(s changes.Status) bool { return s.Table == t.Table }) {
-			st.Tables = append(st.Tables, ledger.Status(t.Table))
+		if !slices.ContainsFunc(tables, func(s changes.Status) bool { return s.Table == t.Table }) {
+			tables = append(tables, ledger.Status(t.Table))
 		}
 	}
+	return tables, saved, ""
 }
