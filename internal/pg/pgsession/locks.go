@@ -55,38 +55,18 @@ func readLock(ctx context.Context, pg *pgconn.PgConn, pid uint32) string {
 	return string(result.Rows[0][0])
 }
 
-// lockNamer passes the server's messages on to a connection. To a timeout, it adds the lock that the statement was seen waiting for.
-type lockNamer struct {
-	watch  *watch
-	server pgproto3.Frontend // only receives
-	unread []byte            // the rest of the message that was received last
-}
-
-func (l *lockNamer) Read(into []byte) (int, error) {
-	if len(l.unread) == 0 {
-		m, err := l.server.Receive()
-		if err != nil {
-			return 0, err
+// nameLocks returns the messages of server. To a timeout, it adds the lock that the statement was seen waiting for.
+func (w *watch) nameLocks(server pgproto3.Frontend) *messageReader {
+	return &messageReader{server: server, keep: func(m pgproto3.BackendMessage) bool {
+		switch m := m.(type) {
+		case *pgproto3.ReadyForQuery:
+			w.lastLock.Store(nil)
+		case *pgproto3.ErrorResponse:
+			timedOut := m.Code == pgerr.LockNotAvailable || m.Code == pgerr.QueryCanceled
+			if lock := w.lastLock.Load(); timedOut && lock != nil && *lock != "" {
+				m.Message += ": " + *lock
+			}
 		}
-		l.name(m)
-		if l.unread, err = m.Encode(into[:0:len(into)]); err != nil { // allocates only if the message does not fit
-			return 0, err
-		}
-	}
-
-	n := copy(into, l.unread)
-	l.unread = l.unread[n:]
-	return n, nil
-}
-
-func (l *lockNamer) name(m pgproto3.BackendMessage) {
-	switch m := m.(type) {
-	case *pgproto3.ReadyForQuery:
-		l.watch.lastLock.Store(nil)
-	case *pgproto3.ErrorResponse:
-		timedOut := m.Code == pgerr.LockNotAvailable || m.Code == pgerr.QueryCanceled
-		if lock := l.watch.lastLock.Load(); timedOut && lock != nil && *lock != "" {
-			m.Message += ": " + *lock
-		}
-	}
+		return true
+	}}
 }

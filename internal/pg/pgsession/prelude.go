@@ -22,23 +22,22 @@ const headerSize = 5
 // one Query message, or those before one Sync, in one transaction, which a BEGIN among them keeps open.
 type prelude struct {
 	pg       *pgconn.PgConn
-	server   pgproto3.Frontend // only receives
 	modes    []string
 	settings []Setting
 
 	simple   []byte // SQL, for the simple protocol
 	extended []byte // messages, for the extended protocol
 	hidden   int    // how many statements of the prelude have not completed yet
-	unread   []byte // the rest of the message that was received last
 }
 
 // install puts a prelude between an idle connection and its socket. Wrapping the socket itself would turn off channel binding.
 func install(pg *pgconn.PgConn, standby bool) *prelude {
-	p := &prelude{pg: pg, server: *pg.Frontend(), modes: []string{readCommitted}}
+	p := &prelude{pg: pg, modes: []string{readCommitted}}
 	if !standby {
 		p.modes = append(p.modes, readWrite)
 	}
-	*pg.Frontend() = *pgproto3.NewFrontend(p, p)
+	keep := func(m pgproto3.BackendMessage) bool { return p.hidden == 0 || !p.hides(m) }
+	*pg.Frontend() = *pgproto3.NewFrontend(&messageReader{server: *pg.Frontend(), keep: keep}, p)
 	return p
 }
 
@@ -84,25 +83,6 @@ func (p *prelude) Write(request []byte) (int, error) {
 	}
 	n, err := p.pg.Conn().Write(out)
 	return min(n, len(request)), err
-}
-
-// Read returns the server's messages, without the results of the prelude.
-func (p *prelude) Read(into []byte) (int, error) {
-	for len(p.unread) == 0 {
-		m, err := p.server.Receive()
-		if err != nil {
-			return 0, err
-		}
-		if p.hidden > 0 && p.hides(m) {
-			continue
-		}
-		if p.unread, err = m.Encode(into[:0:len(into)]); err != nil { // allocates only if the message does not fit
-			return 0, err
-		}
-	}
-	n := copy(into, p.unread)
-	p.unread = p.unread[n:]
-	return n, nil
 }
 
 // hides reports whether m is a result of the prelude. An error counts as that of the request, which the server then skips.

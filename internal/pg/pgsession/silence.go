@@ -69,7 +69,7 @@ func (s Silence) Watch(config *pgconn.Config) (received func() uint64) {
 		w := socket.watch
 		w.begin(pg.Conn(), newProbe(pg, plain, s.Login).ask) // until now, the connect timeout has applied
 		if s.Impatient {
-			*pg.Frontend() = *pgproto3.NewFrontend(&lockNamer{watch: w, server: *pg.Frontend()}, socket)
+			*pg.Frontend() = *pgproto3.NewFrontend(w.nameLocks(*pg.Frontend()), socket)
 		}
 		if plain.AfterConnect == nil {
 			return nil

@@ -46,7 +46,7 @@ type watch struct {
 	Silence
 	socket net.Conn
 	ask    func(context.Context) finding
-	// lastLock is the lock that the latest probe has found. It outlasts the wait, until lockNamer sees the end of the statement.
+	// lastLock is the lock that the latest probe has found. It outlasts the wait, until nameLocks sees the end of the statement.
 	lastLock atomic.Pointer[string]
 
 	mu sync.Mutex
