@@ -6,6 +6,8 @@ import (
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 )
 
 // checkpointFailure is one way in which writing a checkpoint fails.
@@ -67,13 +69,13 @@ func TestFailedCheckpointWriteIsNoConflict(t *testing.T) {
 			k, _ := openCheckpoints(t, c)
 			old, failed, next := testCheckpoint(), testCheckpoint(), testCheckpoint()
 			old.Position.Index, failed.Position.Index, next.Position.Index = 1, 2, 3
-			if err := k.Save(testContext(t), old); err != nil {
+			if err := k.Save(testContext(t), slotlock.None, old); err != nil {
 				t.Fatal(err)
 			}
 			ctx, cancel := context.WithCancel(testContext(t))
 			defer cancel()
 			k.kv = &faultyUpdate{KeyValue: k.kv, failure: failure, cancel: cancel}
-			err := k.Save(ctx, failed)
+			err := k.Save(ctx, slotlock.None, failed)
 			if class, _ := Classify(err); (err == nil) != failure.detected || !failure.applied && class != Transient {
 				t.Fatalf("Save: %v", err)
 			}
@@ -84,7 +86,7 @@ func TestFailedCheckpointWriteIsNoConflict(t *testing.T) {
 			if _, got := openCheckpoints(t, c); got.Position != want {
 				t.Fatalf("the entry is at %v, want %v", got.Position, want)
 			}
-			if err := k.Save(testContext(t), next); err != nil {
+			if err := k.Save(testContext(t), slotlock.None, next); err != nil {
 				t.Fatalf("the next write: %v", err)
 			}
 			if _, got := openCheckpoints(t, c); got.Position != next.Position {

@@ -14,6 +14,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 )
 
 func testCheckpoint() *Checkpoint {
@@ -66,7 +67,7 @@ func TestCheckpointIsReadAsItWasWritten(t *testing.T) {
 	want.Fingerprints["OTHER"] = Fingerprint{First: 3, FirstAt: want.AcceptedAt, Consumed: true}
 	for range 3 {
 		want.Position.Index++
-		if err := k.Save(testContext(t), want); err != nil {
+		if err := k.Save(testContext(t), slotlock.None, want); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -74,7 +75,7 @@ func TestCheckpointIsReadAsItWasWritten(t *testing.T) {
 		t.Fatalf("got  %+v\nwant %+v", got, want)
 	}
 	bare := &Checkpoint{Source: "app.prod"}
-	if err := k.Save(testContext(t), bare); err != nil {
+	if err := k.Save(testContext(t), slotlock.None, bare); err != nil {
 		t.Fatal(err)
 	}
 	if _, got := openCheckpoints(t, c); !reflect.DeepEqual(got, bare) {
@@ -85,7 +86,7 @@ func TestCheckpointIsReadAsItWasWritten(t *testing.T) {
 func TestDeletedCheckpointIsLoadedAsNil(t *testing.T) {
 	c := connect(t, startServer(t, nil))
 	k, _ := openCheckpoints(t, c)
-	if err := k.Save(testContext(t), testCheckpoint()); err != nil {
+	if err := k.Save(testContext(t), slotlock.None, testCheckpoint()); err != nil {
 		t.Fatal(err)
 	}
 	if err := k.kv.Delete(testContext(t), "app.prod"); err != nil {
@@ -95,7 +96,7 @@ func TestDeletedCheckpointIsLoadedAsNil(t *testing.T) {
 	if none != nil {
 		t.Fatalf("a deleted checkpoint is %+v", none)
 	}
-	if err := again.Save(testContext(t), testCheckpoint()); err != nil {
+	if err := again.Save(testContext(t), slotlock.None, testCheckpoint()); err != nil {
 		t.Fatalf("write after the deletion: %v", err)
 	}
 }
@@ -104,10 +105,10 @@ func TestCheckpointOfAnotherWriterIsAConflict(t *testing.T) {
 	c := connect(t, startServer(t, nil))
 	first, _ := openCheckpoints(t, c)
 	second, _ := openCheckpoints(t, c)
-	if err := first.Save(testContext(t), testCheckpoint()); err != nil {
+	if err := first.Save(testContext(t), slotlock.None, testCheckpoint()); err != nil {
 		t.Fatal(err)
 	}
-	err := second.Save(testContext(t), testCheckpoint())
+	err := second.Save(testContext(t), slotlock.None, testCheckpoint())
 	var conflict *ConflictError
 	if !errors.As(err, &conflict) || conflict.Source != "app.prod" {
 		t.Fatalf("error %v", err)
@@ -115,7 +116,7 @@ func TestCheckpointOfAnotherWriterIsAConflict(t *testing.T) {
 	if class, _ := Classify(err); class != Fatal {
 		t.Fatalf("class %v", class)
 	}
-	if err := first.Save(testContext(t), testCheckpoint()); err != nil {
+	if err := first.Save(testContext(t), slotlock.None, testCheckpoint()); err != nil {
 		t.Fatalf("the owner can no longer write: %v", err)
 	}
 }
@@ -133,7 +134,7 @@ func TestLateCheckpointWriteIsNoConflict(t *testing.T) {
 	if _, err := k.kv.Update(testContext(t), "app.prod", data, 0); err != nil {
 		t.Fatal(err)
 	}
-	if err := k.Save(testContext(t), newer); err != nil {
+	if err := k.Save(testContext(t), slotlock.None, newer); err != nil {
 		t.Fatal(err)
 	}
 	if _, got := openCheckpoints(t, c); got.Position.Index != 99 {
@@ -170,7 +171,7 @@ func TestDeletedOrOlderCheckpointIsLost(t *testing.T) {
 			t.Parallel() // each loss is checked again after secondCheck
 			c := connect(t, startServer(t, nil))
 			k, _ := openCheckpoints(t, c)
-			if err := k.Save(testContext(t), testCheckpoint()); err != nil {
+			if err := k.Save(testContext(t), slotlock.None, testCheckpoint()); err != nil {
 				t.Fatal(err)
 			}
 			if err := k.Verify(testContext(t)); err != nil {
@@ -184,7 +185,7 @@ func TestDeletedOrOlderCheckpointIsLost(t *testing.T) {
 				err  error
 			}{
 				{"verify", k.Verify(testContext(t))},
-				{"save", k.Save(testContext(t), testCheckpoint())},
+				{"save", k.Save(testContext(t), slotlock.None, testCheckpoint())},
 				{"load", func() error { _, err := k.Load(testContext(t), "app.prod"); return err }()},
 			} {
 				var lost *LostCheckpointError
@@ -234,7 +235,7 @@ func TestLossSeenOnlyOnceIsIgnored(t *testing.T) {
 			t.Parallel()
 			c := connect(t, startServer(t, nil))
 			k, _ := openCheckpoints(t, c)
-			if err := k.Save(testContext(t), testCheckpoint()); err != nil {
+			if err := k.Save(testContext(t), slotlock.None, testCheckpoint()); err != nil {
 				t.Fatal(err)
 			}
 			refuseFirstRequest(t, c, refusal)
@@ -242,7 +243,7 @@ func TestLossSeenOnlyOnceIsIgnored(t *testing.T) {
 			if err != nil || !reflect.DeepEqual(cp, testCheckpoint()) {
 				t.Fatalf("got %+v, %v", cp, err)
 			}
-			if err := k.Save(testContext(t), testCheckpoint()); err != nil {
+			if err := k.Save(testContext(t), slotlock.None, testCheckpoint()); err != nil {
 				t.Fatal(err)
 			}
 		})
@@ -250,7 +251,7 @@ func TestLossSeenOnlyOnceIsIgnored(t *testing.T) {
 			t.Parallel()
 			c := connect(t, startServer(t, nil))
 			k, _ := openCheckpoints(t, c)
-			if err := k.Save(testContext(t), testCheckpoint()); err != nil {
+			if err := k.Save(testContext(t), slotlock.None, testCheckpoint()); err != nil {
 				t.Fatal(err)
 			}
 			data, err := testCheckpoint().encode(k.writer)
@@ -261,7 +262,7 @@ func TestLossSeenOnlyOnceIsIgnored(t *testing.T) {
 				t.Fatal(err)
 			}
 			refuseFirstRequest(t, c, refusal)
-			if err := k.Save(testContext(t), testCheckpoint()); err != nil {
+			if err := k.Save(testContext(t), slotlock.None, testCheckpoint()); err != nil {
 				t.Fatal(err)
 			}
 		})
@@ -361,5 +362,20 @@ func TestAnEmptyOrForeignEntryIsNoFirstStart(t *testing.T) {
 		if cp, err := c.ReadCheckpoint(ctx, key); !errors.As(err, new(*CheckpointError)) {
 			t.Errorf("%s: got %+v, %v", key, cp, err)
 		}
+	}
+}
+
+type lostLock struct{}
+
+func (lostLock) Check(context.Context) error { return slotlock.ErrLost }
+
+func TestAProcessThatHasLostTheStartLockWritesNoCheckpoint(t *testing.T) {
+	c := connect(t, startServer(t, nil))
+	k, _ := openCheckpoints(t, c)
+	if err := k.Save(testContext(t), lostLock{}, testCheckpoint()); !errors.Is(err, slotlock.ErrLost) {
+		t.Errorf("the write ends with %v", err)
+	}
+	if _, stored := openCheckpoints(t, c); stored != nil {
+		t.Errorf("%+v is stored", stored)
 	}
 }

@@ -24,6 +24,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nkeys"
 
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
@@ -156,7 +157,7 @@ func TestDomainAndInboxPrefixAreUsed(t *testing.T) {
 		t.Errorf("%d messages read", tail.Count)
 	}
 	k, _ := openCheckpoints(t, c)
-	if err := k.Save(testContext(t), testCheckpoint()); err != nil {
+	if err := k.Save(testContext(t), slotlock.None, testCheckpoint()); err != nil {
 		t.Error(err)
 	}
 	if _, cp := openCheckpoints(t, c); cp == nil {

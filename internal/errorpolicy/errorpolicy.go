@@ -210,8 +210,8 @@ func (e NATSError) Unwrap() error { return e.error }
 
 // FromNATS marks an error as coming from NATS. It returns nil for nil.
 func FromNATS(err error) error {
-	if err == nil {
-		return nil
+	if err == nil || errors.Is(err, slotlock.ErrLost) { // a write to NATS checks the start lock, which is in PostgreSQL
+		return err
 	}
 	return NATSError{err}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/load"
@@ -73,7 +74,7 @@ func leaveBlue(t *testing.T, blue *env.System, bridge *testkit.Process) {
 	env.Stop(t, bridge)
 	cp, points := checkpoint(t, blue)
 	cp.WrittenAt = time.Now().Add(-time.Hour)
-	if err := points.Save(t.Context(), cp); err != nil {
+	if err := points.Save(t.Context(), slotlock.None, cp); err != nil {
 		t.Fatal(err)
 	}
 	testkit.AwaitForgottenIDs(t, blue.JS, env.Stream)

@@ -19,6 +19,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/inprocess"
@@ -212,7 +213,7 @@ func (s *scene) editCheckpoint(edit func(*publish.Checkpoint)) (undo func()) {
 	s.must(err)
 	edited := *before
 	edit(&edited)
-	s.must(checkpoints.Save(s.Context(), &edited))
+	s.must(checkpoints.Save(s.Context(), slotlock.None, &edited))
 	return func() {
 		s.editCheckpoint(func(cp *publish.Checkpoint) {
 			before.Confirmable = cp.Confirmable

@@ -10,6 +10,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/state/owner"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -90,7 +91,7 @@ func TestASourceWhoseSlotIsStillHereIsANeighbour(t *testing.T) {
 	s.source.Config.Source.Kind, s.source.Slot.Slot = "wal", "own"
 	for itsSlot, refused := range map[string]bool{slot: false, "gone": true} {
 		identity := publish.Identity{SystemID: "1", DatabaseOID: here.OID, Database: here.Database, Slot: itsSlot}
-		s.must(checkpoints.Save(t.Context(), &publish.Checkpoint{Source: "former", Identity: identity, Server: here.Encode()}))
+		s.must(checkpoints.Save(t.Context(), slotlock.None, &publish.Checkpoint{Source: "former", Identity: identity, Server: here.Encode()}))
 		s.wantRefusalIf(refused, formerSource, "with slot "+itsSlot)
 
 		for name, renamed := range map[string]bool{"former": false, "app": true} {

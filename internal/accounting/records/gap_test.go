@@ -12,6 +12,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -100,7 +101,7 @@ func TestGapThatWasOnlyNarrowedSinceItWasExaminedIsClosed(t *testing.T) {
 	s.must(err)
 	_, err = checkpoints.Load(ctx, "app")
 	s.must(err)
-	s.must(checkpoints.Save(ctx, &publish.Checkpoint{Source: "app", Identity: publish.Identity{SystemID: "1", Database: "app", Slot: "app"}}))
+	s.must(checkpoints.Save(ctx, slotlock.None, &publish.Checkpoint{Source: "app", Identity: publish.Identity{SystemID: "1", Database: "app", Slot: "app"}}))
 
 	replay := func(since int) {
 		s.must(s.RecordGap(ctx, &missing.Gap{Why: missing.NotCompared, Since: hour(since), Until: hour(9)}))

@@ -8,6 +8,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
@@ -80,7 +81,7 @@ func TestPollingDoesNotLeaveTheSlotOfAFailedStartBehind(t *testing.T) {
 		s.must(err)
 		_, err = checkpoints.Load(ctx, cp.Source)
 		s.must(err)
-		s.must(checkpoints.Save(ctx, cp))
+		s.must(checkpoints.Save(ctx, slotlock.None, cp))
 	}
 	wantRefusal := func(when string, want bool) {
 		t.Helper()

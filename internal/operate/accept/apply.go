@@ -69,7 +69,7 @@ func (a *Acceptance) apply(ctx context.Context, lock *slotlock.Lock, gap *missin
 	if _, err := parking.Ask(ctx, a.conn, a.sourceName(), parking.Discard, a.discard); err != nil {
 		return errorpolicy.FromNATS(err)
 	}
-	return errorpolicy.FromNATS(checkpoints.Save(ctx, a.Next))
+	return errorpolicy.FromNATS(checkpoints.Save(ctx, lock, a.Next))
 }
 
 // applyPolled records the gap, and then removes the records of the loss, which keep a poller from starting. No lock keeps a poller

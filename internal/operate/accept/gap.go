@@ -26,7 +26,7 @@ func gapAfter(cp *publish.Checkpoint, srv *history.Server, drifted bool) *missin
 	case drifted:
 		gap.Why = missing.Altered
 		// The catalog can be read, because the drift was found by comparing with it.
-		if good, _ := history.CatalogOf(cp); good != nil && good.At.Before(gap.Since) { // other outboxes were published for a moment longer
+		if good, _ := history.CatalogOf(cp); good != nil && !good.At.IsZero() && good.At.Before(gap.Since) { // other outboxes were published for a moment longer
 			gap.Since = good.At
 		}
 	case cp.Phase != "": // the next copy or replay reads the tables

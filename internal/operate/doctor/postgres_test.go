@@ -17,6 +17,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/operate/doctor"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -540,7 +541,7 @@ func (s *setup) saveCheckpoint(source string, of publish.Identity) {
 		_, err = k.Load(s.Context(), source)
 	}
 	if err == nil {
-		err = k.Save(s.Context(), &publish.Checkpoint{Source: source, Identity: of, Confirmable: end, WrittenAt: time.Now()})
+		err = k.Save(s.Context(), slotlock.None, &publish.Checkpoint{Source: source, Identity: of, Confirmable: end, WrittenAt: time.Now()})
 	}
 	if err != nil {
 		s.Fatal(err)

@@ -149,7 +149,7 @@ func (p prover) testCheckpoint(t *testing.T) {
 		} {
 			cp := &publish.Checkpoint{Source: "app", Identity: history.Named(srv, p.Source.Slot.Slot).Identity, Confirmable: upto}
 			c.change(cp)
-			must(t, checkpoints.Save(t.Context(), cp))
+			must(t, checkpoints.Save(t.Context(), slotlock.None, cp))
 			wantRefusal(c.name, c.refusal)
 		}
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
@@ -160,7 +161,7 @@ func (s *scene) saveCheckpoint(name string, edit func(*publish.Checkpoint)) {
 	s.must(err)
 	_, err = checkpoints.Load(s.Context(), name)
 	s.must(err)
-	s.must(checkpoints.Save(s.Context(), cp))
+	s.must(checkpoints.Save(s.Context(), slotlock.None, cp))
 }
 
 // withSlot gives the source a slot, and a checkpoint that proves whose it is.

@@ -48,7 +48,7 @@ func (s *State) Upgrade(ctx context.Context, lock *slotlock.Lock, points *publis
 			return err
 		}
 		// A bridge of format 1 refuses the new checkpoint, so it cannot publish a row that was copied already.
-		if err := points.Save(ctx, s.Checkpoint); err != nil {
+		if err := points.Save(ctx, lock, s.Checkpoint); err != nil {
 			return errorpolicy.FromNATS(err)
 		}
 		s.Source.Log.Info("checkpoint upgraded from format 1")

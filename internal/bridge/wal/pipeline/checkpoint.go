@@ -10,6 +10,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/streamcheck"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/state/owner"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
@@ -141,7 +142,7 @@ func (s *Session) save(ctx context.Context, c *pendingCheckpoint) error {
 	}
 	c.ends = s.streamChecker.Ends()
 	c.checkpoint.Fingerprints = s.streamChecker.FingerprintsUpTo(c.newest, c.checkpoint.Streams)
-	return errorpolicy.FromNATS(s.checkpoints().Save(ctx, &c.checkpoint))
+	return errorpolicy.FromNATS(s.saveCheckpoint(ctx, &c.checkpoint))
 }
 
 // nextCheckpoint returns a checkpoint of everything that is finished now.
@@ -252,4 +253,9 @@ func (s *Session) checkpointWritten(c pendingCheckpoint, err error, now time.Tim
 		s.openGate()
 	}
 	return nil
+}
+
+// saveCheckpoint writes a checkpoint. The session holds the slot, which has replaced the start lock.
+func (s *Session) saveCheckpoint(ctx context.Context, cp *publish.Checkpoint) error {
+	return s.checkpoints().Save(ctx, slotlock.None, cp)
 }

@@ -226,7 +226,7 @@ func (s *Session) recordPurge() {
 	if maps.Equal(cp.Fingerprints, s.saved.Fingerprints) {
 		return
 	}
-	if err := s.checkpoints().Save(ctx, &cp); err != nil {
+	if err := s.saveCheckpoint(ctx, &cp); err != nil {
 		s.Log.Error("loss not recorded in NATS: the next start may not report it", "error", err, "hint", "run tidegate recover")
 	}
 }

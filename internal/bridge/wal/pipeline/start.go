@@ -189,7 +189,7 @@ func (s *Session) firstCheckpoint(ctx context.Context, cp *publish.Checkpoint, m
 	if p := s.o.Postgres.Drift.Verified(); p != nil {
 		first.Catalog = p.JSON
 	}
-	return &first, errorpolicy.FromNATS(s.checkpoints().Save(ctx, &first))
+	return &first, errorpolicy.FromNATS(s.saveCheckpoint(ctx, &first))
 }
 
 // replayCheckpoint saves the first checkpoint after a lost slot was replaced. It keeps the old checkpoint's Position,
@@ -218,7 +218,7 @@ func (s *Session) replayCheckpoint(ctx context.Context, cp *publish.Checkpoint, 
 	if p := s.o.Postgres.Drift.Verified(); p != nil {
 		next.Catalog = p.JSON
 	}
-	return &next, errorpolicy.FromNATS(s.checkpoints().Save(ctx, &next))
+	return &next, errorpolicy.FromNATS(s.saveCheckpoint(ctx, &next))
 }
 
 // readTail reads the messages that a stream has stored since the checkpoint. The slot may send their rows again, and

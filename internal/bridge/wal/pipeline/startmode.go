@@ -97,11 +97,8 @@ func SavePhase(ctx context.Context, lock *slotlock.Lock, r *instance.Resources, 
 			cp.Streams[st.Name] = publish.Mark{Seq: info.Last}
 		}
 	}
-	if err := lock.Check(ctx); err != nil {
-		return err
-	}
 	cp.Phase = next.Phase()
 	cp.Server = r.Server.Encode()
 	cp.WrittenAt = time.Now()
-	return errorpolicy.FromNATS(r.Checkpoints.Save(ctx, cp))
+	return errorpolicy.FromNATS(r.Checkpoints.Save(ctx, lock, cp))
 }

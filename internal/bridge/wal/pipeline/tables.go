@@ -60,7 +60,7 @@ func (s *Session) checkDatabaseHasLedger(ctx context.Context, srv *history.Serve
 	l.Rebase(why, srv.Timeline, srv.Confirmed, srv.WALEnd)
 	s.saved.Tables = l.Encode()
 	s.saved.Confirmable = srv.Confirmed
-	if err := s.checkpoints().Save(ctx, &s.saved); err != nil {
+	if err := s.saveCheckpoint(ctx, &s.saved); err != nil {
 		return errorpolicy.FromNATS(err)
 	}
 	return ErrTablesChanged
@@ -88,7 +88,7 @@ func (s *Session) SaveTableRead(ctx context.Context, end decoder.LSN) error {
 func (s *Session) openTables(ctx context.Context) error {
 	if data := s.ledger.Encode(); !bytes.Equal(data, s.saved.Tables) {
 		s.saved.Tables = data
-		if err := s.checkpoints().Save(ctx, &s.saved); err != nil {
+		if err := s.saveCheckpoint(ctx, &s.saved); err != nil {
 			return errorpolicy.FromNATS(err)
 		}
 	}

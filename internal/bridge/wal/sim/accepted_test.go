@@ -9,6 +9,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
@@ -22,7 +23,7 @@ func (w *world) editCheckpoint(edit func(*publish.Checkpoint)) {
 	cp, err := checkpoints.Load(w.t.Context(), "app")
 	w.must(err)
 	edit(cp)
-	w.must(checkpoints.Save(w.t.Context(), cp))
+	w.must(checkpoints.Save(w.t.Context(), slotlock.None, cp))
 }
 
 // limitStream gives the stream a limit that it never reaches. A message that it lacks may then have been removed rightfully.

@@ -113,7 +113,7 @@ func (g *rig) save(cp *publish.Checkpoint) {
 	g.must(err)
 	_, err = points.Load(g.t.Context(), g.name)
 	g.must(err)
-	g.must(points.Save(g.t.Context(), cp))
+	g.must(points.Save(g.t.Context(), slotlock.None, cp))
 }
 
 // storeEvent puts an event of the source into its stream.
