@@ -1,7 +1,7 @@
 // Package poller publishes outboxes where no replication slot is allowed. It reads unpublished rows from their tables, publishes
 // them, and then marks or deletes them.
 //
-// Any number of instances share the work, and each has three workers. A hash of the aggregate divides the rows of an outbox into
+// Any number of instances share the work, and each bridge has three workers. A hash of the aggregate divides the rows of an outbox into
 // partitions. A worker searches for partitions with rows (see poll). In one transaction, it then locks some of them, reads their rows,
 // publishes them, and marks them (see publishBatch). That is a batch. So only one worker at a time publishes an aggregate, and its rows
 // keep their order.
@@ -25,12 +25,14 @@
 //	  requests      the open requests of commands
 //	rollbackSearch  a goroutine of its own: the last marked rows, which it looks for in the streams
 //
-// The chores and the requests know their worker only as a firstWorker. The workers share presence, lull, fullStreams, setbacks, Streams,
-// and the progress of each outbox, which are safe for that. An error that ends a session stops all workers, and a new session begins unless
-// the error is permanent.
+// The chores and the requests know their worker only as a firstWorker. The workers share what the session holds, and the Resources of the
+// instance. An error that ends a session stops all workers, and a new session begins unless the error is permanent.
 //
-// The table is an exception: the other parts of its worker read its fields, and a batch sets those that it leaves to the next. A batch, a row,
-// the records and the other small types are plain data, which the parts of one worker fill in and pass to each other.
+// The Starter's goroutine opens a worker and its chores before the worker's own begins. For requests to NATS that can overlap, a worker starts
+// further goroutines, and waits for them. They read its parts, and each writes only its own row or result.
+//
+// The table is an exception: the other parts of its worker read its fields, and a batch sets those that it leaves to the next. A batch reads
+// and compares its rows through its table. The parts of one worker fill in batches, rows and records, and pass them to each other.
 //
 // # Words
 //

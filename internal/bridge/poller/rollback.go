@@ -77,7 +77,7 @@ func (s *Streams) forSearch() map[string]*markedStream {
 	return all
 }
 
-// rollbackSearch is one search for marked rows that the streams lack. It has a goroutine and a connection of its own, and owns its fields.
+// rollbackSearch is one search for marked rows that the streams lack. It has a goroutine and a connection of its own, and borrows res.
 type rollbackSearch struct {
 	res     *instance.Resources
 	store   records.Store

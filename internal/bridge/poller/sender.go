@@ -16,7 +16,7 @@ import (
 )
 
 // sender builds the messages of a worker's rows, and sends those that the streams lack. It owns the publisher and all that is in flight.
-// It belongs to the worker's goroutine. Only whyOverdue runs in another, that of a time limit.
+// Only the worker's goroutine changes it. The goroutines of a time limit, of pings and of comparisons read what it was lent or has opened.
 type sender struct {
 	// The worker lends the sender these.
 	res     *instance.Resources

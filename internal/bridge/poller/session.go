@@ -22,8 +22,8 @@ import (
 // two cores a fourth worker was no faster.
 const workers = 3
 
-// session owns what the workers of an instance share, and hands each the parts that it needs. Each part is safe for concurrent use. The
-// session runs in the Starter's goroutine until a worker fails, and the instance then begins a new one.
+// session holds what the workers of an instance share, and hands each the parts that it needs. It borrows streams and presence from the Starter.
+// The session runs in the Starter's goroutine until a worker fails, and the instance then begins a new one.
 type session struct {
 	// progress holds what the workers know together about each outbox, such as where a search may begin. The key is the outbox's name.
 	progress map[string]*progress

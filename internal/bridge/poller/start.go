@@ -19,7 +19,7 @@ import (
 )
 
 // Starter begins the sessions of a polling source, and keeps what one session leaves to the next. It owns its fields, and only the
-// goroutine that calls Run uses it.
+// goroutine that calls Run changes them. Its background checks read res and fitness.
 type Starter struct {
 	res     *instance.Resources
 	fitness *fitness.Checker

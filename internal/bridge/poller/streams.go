@@ -104,7 +104,7 @@ type Streams struct{ byName map[string]*watchedStream }
 func (s *Streams) of(name string) *watchedStream { return s.byName[name] }
 
 // watchedStream holds two stream records of one stream: what this process knows, and what the bucket has. The workers share it,
-// and its methods take mu. Between sessions, Streams sets its fields without that.
+// and use it only under mu. Between sessions, Streams sets its fields without that.
 type watchedStream struct {
 	conn *publish.Conn
 	key  kvrecord.Record[streamRecord]

@@ -23,7 +23,7 @@ const (
 )
 
 // table is one worker's own view of an outbox: its definition, the SQL statements that poll it, and the state between batches. It runs
-// those statements on the worker's connection, and belongs to the worker's goroutine. Other types read its fields, but only the table
+// those statements on the worker's connection, and only the worker's goroutine changes it. Other types read its fields, but only the table
 // and its batch set them.
 type table struct {
 	*source.Outbox

@@ -12,8 +12,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
-// worker publishes the outboxes of a source on one connection, one batch after the other. It has a goroutine of its own, and no other
-// calls its methods. It owns the fields up to proven, and lends its parts to each other and to the chores.
+// worker publishes the outboxes of a source on one connection, one batch after the other. Once it is open, only its own goroutine
+// calls its methods. It owns the fields from db to proven, and lends its parts to each other and to the chores.
 type worker struct {
 	res     *instance.Resources
 	db      *connection
