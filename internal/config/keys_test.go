@@ -46,7 +46,8 @@ func leaves(t reflect.Type, path string) []string {
 		var all []string
 		for i := range t.NumField() {
 			name := t.Field(i).Tag.Get("key")
-			if !t.Field(i).IsExported() {
+			setByProgram := t == reflect.TypeFor[config.Config]() && (t.Field(i).Name == "Waits" || t.Field(i).Name == "DialNATS")
+			if !t.Field(i).IsExported() || setByProgram {
 				continue
 			}
 			all = append(all, leaves(t.Field(i).Type, strings.TrimPrefix(path+"."+name, "."))...)
