@@ -86,16 +86,6 @@ func (b *Binding) CreatedAtColumn() string { return b.name[partCreatedAt] }
 // id is a uuid, or if created_at is mapped and not NULL.
 func (b *Binding) IdentifiesRows() bool { return b.idOID == oidUUID || b.at[partCreatedAt] >= 0 }
 
-// AggregateColumns returns the names of the columns that identify a row's aggregate. For kind feature typ is "",
-// because the type is the collection and not a column. So is any part that is not a whole column: see Field. For kind event, if
-// typ is "", NULL in id means "all".
-func (b *Binding) AggregateColumns() (typ, id string) {
-	return b.name[partAggregateType], b.name[partAggregateID]
-}
-
-// Collection returns the aggregate type of all rows of kind feature.
-func (b *Binding) Collection() []byte { return b.collection }
-
 // ContentType returns the media type of the payload, derived from its column's type. It is empty for kind feature.
 // A payload that is decoded, or is a string member of JSON, may have another: see Event.ContentType.
 func (b *Binding) ContentType() string { return b.contentType }

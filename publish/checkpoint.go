@@ -122,9 +122,6 @@ func (i Identity) String() string {
 	return fmt.Sprintf("system %s, database %s (%d), slot %s", i.SystemID, i.Database, i.DatabaseOID, i.Slot)
 }
 
-// PhaseInitial is the Phase while a first start publishes rows that are older than the slot.
-const PhaseInitial = "initial"
-
 const (
 	checkpointVersion = 2
 	tablesVersion     = 3 // of a checkpoint with Tables

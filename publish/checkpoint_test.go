@@ -26,7 +26,7 @@ func testCheckpoint() *Checkpoint {
 		Confirmable: 0x16B374D900,
 		Streams:     map[string]Mark{"OUTBOX": {Seq: 42, MsgID: "app.prod/public.outbox/7"}},
 		Subjects:    map[string][]string{"OUTBOX": {"outbox.*.*"}},
-		Phase:       PhaseInitial,
+		Phase:       "initial",
 		InitialFrom: map[string]Mark{"OUTBOX": {Seq: 1}},
 		Fingerprints: map[string]Fingerprint{"OUTBOX": {
 			Created: time.Date(2026, 11, 1, 0, 0, 0, 0, time.UTC), Seq: 41, MsgID: "app.prod/public.outbox/6",

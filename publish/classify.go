@@ -52,7 +52,6 @@ const (
 	codeMessageTooLarge             = 10054
 	codeSubjectOverlap              = 10065
 	codeNotEnabledForAccount        = 10039
-	codeStreamNotFound              = 10059
 	codeStoreFailed                 = 10077
 	codeDuplicateInProcess          = 10158
 	codeTooManyRequests             = 10167

@@ -20,7 +20,6 @@ type Review struct {
 	Subjects []string
 	// Config is the configuration that the stream has, or with which it would be created.
 	Config jetstream.StreamConfig
-	State  State
 	// Unsynced is set if the server acknowledges messages before it has written them (persist_mode async).
 	Unsynced bool
 	// Now is the server's time when it answered. It is zero before nats-server 2.10.
@@ -41,25 +40,13 @@ func (c *Conn) ReviewStream(ctx context.Context, s StreamConfig, subjects []stri
 	if err != nil {
 		return nil, streamError(s.Name, err)
 	}
-	r := &Review{Exists: true, Config: info.config, State: info.state, Now: info.now}
+	r := &Review{Exists: true, Config: info.config, Now: info.now}
 	r.Unsynced = info.config.PersistMode == jetstream.AsyncPersistMode
 	r.Refused = usable(&info.config)
 	if r.Refused == nil {
 		r.Subjects, r.Refused = widened(s, info.config.Subjects, c.required(s, info.config.Subjects, subjects))
 	}
 	return r, nil
-}
-
-// Overlaps returns a stream that takes messages of a subject, "" if there is none. It needs permission to request STREAM.NAMES.
-func (c *Conn) Overlaps(ctx context.Context, subject string) (stream string, err error) {
-	var answer struct {
-		Streams []string `json:"streams"`
-	}
-	err = c.call(ctx, "STREAM.NAMES", map[string]string{"subject": subject}, &answer)
-	if err != nil || len(answer.Streams) == 0 {
-		return "", err
-	}
-	return answer.Streams[0], nil
 }
 
 // ReadCheckpoint returns a source's checkpoint, nil if there is none. It does not create the bucket, and does not compare later

@@ -10,7 +10,7 @@ import (
 
 func TestOnlyOutboxSQLAsksForTheColumnsOfAnEvent(t *testing.T) {
 	onlyIn(t, "internal/outboxsql", func(s *ast.SelectorExpr) bool {
-		return slices.Contains([]string{"IDColumn", "AggregateColumns", "CreatedAtColumn"}, s.Sel.Name)
+		return slices.Contains([]string{"IDColumn", "CreatedAtColumn"}, s.Sel.Name)
 	})
 }
 

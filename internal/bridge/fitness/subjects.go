@@ -12,8 +12,7 @@ import (
 // BeginsWithWildcard reports whether a subject has any first token, and so overlaps the server's own subjects.
 func BeginsWithWildcard(subject string) bool { return strings.HasPrefix(subject, "*.") }
 
-// OtherStream returns a stream other than own that takes messages of a subject, or "". Conn.Overlaps cannot tell that: it returns
-// only the first stream, which may be own.
+// OtherStream returns a stream other than own that takes messages of a subject, or "".
 func OtherStream(ctx context.Context, conn *publish.Conn, own, subject string) (other string, err error) {
 	names := conn.JetStream().StreamNames(ctx, jetstream.WithStreamListSubject(subject))
 	for name := range names.Name() {

@@ -138,7 +138,7 @@ func TestRebaseKeepsNoSequenceThatAStreamWillUseAgain(t *testing.T) {
 	checkpoint := func() *publish.Checkpoint {
 		return &publish.Checkpoint{
 			Source: "app", Identity: me, Position: pos(3, 0x5000), Confirmable: 0x5200, CommittedAt: accepted.Add(-time.Hour),
-			Phase: publish.PhaseInitial, Overlaps: true, Subjects: map[string][]string{"intact": {"a.>"}},
+			Phase: "initial", Overlaps: true, Subjects: map[string][]string{"intact": {"a.>"}},
 			Streams:     marks{"gone": {Seq: 40}, "restored": {Seq: 40}, "purged": {Seq: 40}, "intact": {Seq: 40}},
 			InitialFrom: marks{"gone": {Seq: 10}, "restored": {Seq: 10}, "purged": {Seq: 10}, "intact": {Seq: 10}},
 			ForeignUpTo: sequences{"gone": 20, "restored": 20, "purged": 20, "intact": 20},

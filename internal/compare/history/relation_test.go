@@ -29,7 +29,7 @@ func TestRelate(t *testing.T) {
 			t.Errorf("%s: relation %d, want %d", name, Relate(cp, s), c.want)
 		}
 	}
-	for _, cp := range []*publish.Checkpoint{nil, {Phase: publish.PhaseInitial}} {
+	for _, cp := range []*publish.Checkpoint{nil, {Phase: "initial"}} {
 		if r := Relate(cp, &Server{Identity: me}); r != Unnamed || r.Foreign() || r.OfDatabase() {
 			t.Errorf("%+v: relation %d", cp, r)
 		}

@@ -72,7 +72,7 @@ func TestACheckpointCoversCommitsUpToTheLaterOfItsTimes(t *testing.T) {
 }
 
 func TestOnlyAnIntentionWithoutASlotIsIgnored(t *testing.T) {
-	for cp, ignored := range map[*publish.Checkpoint]bool{{Phase: publish.PhaseInitial}: true, {Phase: publish.PhaseInitial, Identity: me}: false, {}: false} {
+	for cp, ignored := range map[*publish.Checkpoint]bool{{Phase: "initial"}: true, {Phase: "initial", Identity: me}: false, {}: false} {
 		if (UnlessRefused(cp, false) == nil) != ignored || UnlessRefused(cp, true) != cp {
 			t.Errorf("%+v", cp)
 		}

@@ -34,7 +34,7 @@ func TestEachDisagreementHasItsIncidentAndItsGap(t *testing.T) {
 		{"nothing", "", func(*history.Server) {}, outcome{}},
 		{"the slot is ahead", "", ahead, outcome{kind: incident.SlotAhead, cause: missing.SlotAhead, floor: 7}},
 		{"that of a replay is", pipeline.PhaseReplay, ahead, outcome{phase: incident.Replaying, rival: true}},
-		{"that of a first start is", publish.PhaseInitial, ahead, outcome{phase: incident.FirstStart, rival: true}},
+		{"that of a first start is", "initial", ahead, outcome{phase: incident.FirstStart, rival: true}},
 		{"a restore", "", func(s *history.Server) { s.WALEnd = 40 }, outcome{kind: incident.HistoryDiverged}},
 		{"another database", "", replaced, outcome{kind: incident.OtherDatabase, cause: missing.Replaced, rival: true}},
 		{

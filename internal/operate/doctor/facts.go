@@ -63,8 +63,7 @@ type Facts struct {
 	asOperator    bool          // the NATS user is not the bridge's, so a refusal says nothing about the bridge
 	jwt           *natsuser.JWT // nil unless the login is a JWT
 	refusals      *refusals
-	grants        *publish.Grants // nil if grantsErr is set
-	grantsErr     error
+	grants        *publish.Grants     // nil if they could not be read
 	checkpoint    *publish.Checkpoint // nil if there is none, if it cannot be read, and with polling
 	checkpointErr error
 	stored        *publish.Checkpoint   // checkpoint, or what a refused first start has left

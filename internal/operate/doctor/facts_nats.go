@@ -91,12 +91,12 @@ func (r *refusals) ask(ctx context.Context, question func(context.Context) error
 func (f *Facts) readNATSFacts(ctx context.Context) {
 	f.nats, f.natsErr = f.dialNATS(ctx)
 	if f.natsErr != nil {
-		f.grantsErr, f.checkpointErr = f.natsErr, f.natsErr
+		f.checkpointErr = f.natsErr
 		return
 	}
 	f.source.CountAnswers(f.nats)
 
-	f.grantsErr = f.refusals.ask(ctx, func(ctx context.Context) (err error) {
+	_ = f.refusals.ask(ctx, func(ctx context.Context) (err error) { // after an error, f.grants is nil
 		f.grants, err = f.nats.Grants(ctx)
 		return err
 	})

@@ -7,7 +7,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -19,12 +18,8 @@ import (
 // sampleRows is the most rows that a check reads.
 const sampleRows = 10_000
 
-const (
-	// SampleLimits is the SQL that limits the time of a sample. The wait for a lock ends first, so that a locked table is told from a large one.
-	SampleLimits = "SET LOCAL statement_timeout = '2s'; SET LOCAL lock_timeout = '1500ms'"
-	// SampleTimeout is the statement_timeout of SampleLimits.
-	SampleTimeout = 2 * time.Second
-)
+// SampleLimits is the SQL that limits the time of a sample. The wait for a lock ends first, so that a locked table is told from a large one.
+const SampleLimits = "SET LOCAL statement_timeout = '2s'; SET LOCAL lock_timeout = '1500ms'"
 
 // Table is an outbox that can be asked for evidence.
 type Table struct {
