@@ -75,10 +75,11 @@ func TestMissingColumnNamesItsKey(t *testing.T) {
 		"a wrong type":         {change: map[string]uint32{"id": bytea}},
 	} {
 		_, err := (&event.Table{Name: "public.t", Kind: event.KindEvent, Fields: c.fields}).BindColumns(columns(event.KindEvent, c.change))
-		if reflect.TypeOf(err) != reflect.TypeFor[*event.SchemaError]() { // programs may assert it
+		schema, ok := errors.AsType[*event.SchemaError](err)
+		if !ok || reflect.TypeOf(err) != reflect.TypeOf(schema) { // it is not wrapped
 			t.Fatalf("%s: the error is a %T", name, err)
 		}
-		if got := reflect.ValueOf(err).Elem().FieldByName("missingPart").String(); got != c.want {
+		if got := schema.MissingPart; got != c.want {
 			t.Errorf("%s: %v names %q, want %q", name, err, got, c.want)
 		}
 	}

@@ -9,9 +9,8 @@ type SchemaError struct {
 	// Column is "" if the error concerns no single column.
 	Column string
 	Reason string
-
-	// missingPart is the key below columns whose column the table lacks, such as "payload", or "". tidegate doctor reads it by this name.
-	missingPart string
+	// MissingPart is the key below columns whose column the table lacks, such as "payload", or "".
+	MissingPart string
 }
 
 func (e *SchemaError) Error() string {

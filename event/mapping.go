@@ -199,7 +199,7 @@ func (b *Binding) addInput(name, key string) (int, error) {
 	if at < 0 {
 		err := &SchemaError{Table: b.table.Name, Column: name, Reason: "missing: add it, or set another name in " + key}
 		if part, isPart := strings.CutPrefix(key, "columns."); isPart {
-			err.missingPart = part
+			err.MissingPart = part
 		}
 		return 0, err
 	}

@@ -105,5 +105,5 @@ func (w want) find(t *Table, cols []Column) (int, error) {
 }
 
 func (w want) missing(t *Table, reason string) error {
-	return &SchemaError{Table: t.Name, Column: w.column, Reason: reason, missingPart: w.key}
+	return &SchemaError{Table: t.Name, Column: w.column, Reason: reason, MissingPart: w.key}
 }

@@ -43,7 +43,7 @@ func TestStepsFollowTheKindOfARefusal(t *testing.T) {
 
 func TestMissingColumnIsTracedToItsKey(t *testing.T) {
 	_, err := (&event.Table{Name: "public.t", Kind: event.KindEvent}).BindColumns(nil)
-	if schema, is := errors.AsType[*event.SchemaError](err); !is || missingPart(schema) != "id" {
+	if schema, is := errors.AsType[*event.SchemaError](err); !is || schema.MissingPart != "id" {
 		t.Errorf("%v is not traced to id", err)
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"reflect"
 	"slices"
 	"strings"
 
@@ -98,7 +97,7 @@ func (f *Facts) columnsFinding(ctx context.Context, i int, o *source.Outbox, t *
 		}
 		return finding
 	case errors.As(err, &schema):
-		return found(Fail, oneLine(err), mapColumn(i, o, missingPart(schema), schema.Column, t))
+		return found(Fail, oneLine(err), mapColumn(i, o, schema.MissingPart, schema.Column, t))
 	case err != nil:
 		return couldNotCheck("the columns", err)
 	}
@@ -130,14 +129,8 @@ func (t *tableFacts) dateRows(i int) []Step {
 	return append(fix, setColumns(i, capability.MapCreated(t.outbox, "created_at"))...)
 }
 
-// missingPart returns the key below columns for which the table has no column, or "" if the error has another cause. The field is not
-// exported, because a public name would stay for good.
-func missingPart(err *event.SchemaError) string {
-	return reflect.ValueOf(err).Elem().FieldByName("missingPart").String()
-}
-
 // mapColumn returns the fix for outbox i, whose mapping does not fit the table: map a column with a similar name, unmap an optional part, or else
-// correct it by hand. key is the result of missingPart, and column is the name in the error.
+// correct it by hand. key and column are those of the *event.SchemaError.
 // It never changes the table, because the application would not fill a new column.
 func mapColumn(i int, o *source.Outbox, key, column string, t *tableFacts) Step {
 	byHand := step(Do, "correct the mapping in outboxes[%d], or set outboxes[%[1]d].table to an outbox; tidegate init --url proposes both", i)
