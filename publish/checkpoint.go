@@ -92,6 +92,14 @@ func (cp *Checkpoint) Newest(stream string) uint64 {
 	return max(cp.Streams[stream].Seq, cp.Fingerprints[stream].Seq)
 }
 
+// SameWrite reports whether nobody has written the checkpoint between two reads. Each may have found none.
+func SameWrite(a, b *Checkpoint) bool {
+	if a == nil || b == nil {
+		return a == b
+	}
+	return a.WrittenAt.Equal(b.WrittenAt)
+}
+
 // MaxAge returns the max_age that a stream had at its last check. It is 0 if there was no limit, or if none is known. cp may be nil.
 func (cp *Checkpoint) MaxAge(stream string) time.Duration {
 	if cp == nil {

@@ -71,7 +71,7 @@ func (s *Source) ReadShape(ctx context.Context, q outboxsql.Querier, t *config.T
 			Fix: "write tables[].geometry: none to publish it without its place; or " + config.GetH3,
 		}
 	}
-	if seen, fix := t.SubjectOutside(keyOf(shape)); seen != "" {
+	if seen, fix := t.SubjectOutside(shape.KeyNames()); seen != "" {
 		return nil, &slot.RefusedError{Check: "table " + t.Table, Seen: "its subject " + seen, Fix: fix}
 	}
 	if c := t.Outbox(shape.Geometry >= 0); !s.Config.Reaches(c) {
@@ -97,13 +97,6 @@ func nameColumns(t *config.Table, shape *changes.Shape) error {
 		return &slot.RefusedError{Check: "table " + t.Table, Seen: clash, Fix: "give one of them another name in tables[].columns"}
 	}
 	return nil
-}
-
-func keyOf(shape *changes.Shape) (columns []string) {
-	for _, i := range shape.Key {
-		columns = append(columns, shape.Columns[i].Name)
-	}
-	return columns
 }
 
 // GeometryOf returns the value of tables[].geometry that selects the geometry of a shape.
@@ -158,7 +151,7 @@ func (s *Source) SetShape(o *Outbox, shape *changes.Shape) error {
 	o.Shape = shape
 	if shape.Geometry >= 0 {
 		o.Places.Geom = shape.Columns[shape.Geometry].Name
-		o.Places.ID = keyOf(shape)
+		o.Places.ID = shape.KeyNames()
 	}
 	return nil
 }

@@ -95,18 +95,10 @@ func (a *Acceptance) openUnchanged(ctx context.Context) (*publish.Checkpoints, e
 	if err != nil {
 		return nil, errorpolicy.FromNATS(err)
 	}
-	if !isSameCheckpoint(present, a.oldCheckpoint) {
+	if !publish.SameWrite(present, a.oldCheckpoint) {
 		return nil, overtaken(errWritten)
 	}
 	return checkpoints, nil
-}
-
-// isSameCheckpoint reports whether two readings have found the same checkpoint, or both none.
-func isSameCheckpoint(x, y *publish.Checkpoint) bool {
-	if x == nil || y == nil {
-		return x == y
-	}
-	return x.WrittenAt.Equal(y.WrittenAt)
 }
 
 var (

@@ -8,6 +8,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/publish"
 )
 
 // Lock takes the start lock, and checks under it that slot and checkpoint are still as Read has found them. The caller releases it.
@@ -46,7 +47,7 @@ func (a *Acceptance) checkUnchanged(ctx context.Context) error {
 	if err != nil {
 		return errorpolicy.FromNATS(err)
 	}
-	if !isSameCheckpoint(present, a.oldCheckpoint) {
+	if !publish.SameWrite(present, a.oldCheckpoint) {
 		return overtaken(errWritten)
 	}
 	if !source.IsSameSlot(srv.Slot, a.oldSlot) {

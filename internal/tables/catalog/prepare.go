@@ -58,7 +58,7 @@ func Prepare(ctx context.Context, sql *pgx.Conn, w Wanted) (*Preparation, error)
 func (r *Relation) chooseIdentities(ctx context.Context, sql *pgx.Conn, s *changes.Shape, w Wanted) (statements []string, err error) {
 	var indexes map[uint32]keyIndex
 	if r.keySuffices(s) {
-		if indexes, err = r.readKeyIndexes(ctx, sql, keyNames(s), w.Publication); err != nil {
+		if indexes, err = r.readKeyIndexes(ctx, sql, s.KeyNames(), w.Publication); err != nil {
 			return nil, err
 		}
 	}
@@ -71,7 +71,7 @@ func (r *Relation) chooseIdentities(ctx context.Context, sql *pgx.Conn, s *chang
 		case part.Full, index.IsIdentity:
 		case hasIndex && !othersRelyOnIdentity:
 			statements = append(statements, "ALTER TABLE "+part.Name+" REPLICA IDENTITY "+index.clause())
-			part.Identity = keyNames(s)
+			part.Identity = s.KeyNames()
 		case r.NotFull == "":
 			statements = append(statements, "ALTER TABLE "+part.Name+" REPLICA IDENTITY FULL")
 			part.Full = true

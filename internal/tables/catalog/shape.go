@@ -282,17 +282,10 @@ func (r *Relation) checkKey(key []string) error {
 		alter("ADD UNIQUE ("+pgquote.Idents(key...)+")", name)+" -- if the application never repeats it, even within a statement")
 }
 
-func keyNames(s *changes.Shape) (names []string) {
-	for _, i := range s.Key {
-		names = append(names, s.Columns[i].Name)
-	}
-	return names
-}
-
 // checkIdentity refuses a table if the replica identity of a part leaves out old values that events need: the key, the geometry, or a
 // column of the filter. Of several such parts, it names the last.
 func (r *Relation) checkIdentity(s *changes.Shape) error {
-	key := keyNames(s)
+	key := s.KeyNames()
 	seen := ""
 	for _, p := range r.Parts {
 		switch {

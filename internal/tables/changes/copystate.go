@@ -53,6 +53,14 @@ type Run struct {
 // IsFull reports whether the run copies the whole table. Only then is it framed by markers.
 func (r *Run) IsFull() bool { return r.Box == nil && r.Keys == nil }
 
+// KeyNames returns the names of the key's columns.
+func (s *Shape) KeyNames() (names []string) {
+	for _, i := range s.Key {
+		names = append(names, s.Columns[i].Name)
+	}
+	return names
+}
+
 // KeyValues returns the key of a row as a Run records it.
 func (s *Shape) KeyValues(row decoder.Tuple) []string {
 	key := make([]string, len(s.Key))

@@ -92,7 +92,7 @@ func TestAStartNoticesAnyWriteOfTheCheckpoint(t *testing.T) {
 	versions := []*publish.Checkpoint{nil, {WrittenAt: time.Unix(1, 0)}, {WrittenAt: time.Unix(1, 1)}}
 	for i, before := range versions {
 		for j, now := range versions {
-			if isSameWrite(now, before) != (i == j) {
+			if publish.SameWrite(now, before) != (i == j) {
 				t.Errorf("versions %d and %d are misjudged", i, j)
 			}
 		}

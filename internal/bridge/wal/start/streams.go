@@ -42,16 +42,8 @@ func (s *Starter) openCheckpoints(ctx context.Context, decided *publish.Checkpoi
 	}
 	s.res.Checkpoints = points
 	cp, err := points.Load(ctx, s.sourceName())
-	if err == nil && !isSameWrite(cp, decided) {
+	if err == nil && !publish.SameWrite(cp, decided) {
 		return errorpolicy.ErrConcurrentStart
 	}
 	return errorpolicy.FromNATS(err)
-}
-
-// isSameWrite reports whether nobody has written the checkpoint between two reads. Each may have found none.
-func isSameWrite(a, b *publish.Checkpoint) bool {
-	if a == nil || b == nil {
-		return a == b
-	}
-	return a.WrittenAt.Equal(b.WrittenAt)
 }
