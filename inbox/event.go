@@ -1,6 +1,7 @@
 package inbox
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"net/url"
@@ -60,9 +61,7 @@ func newEvent(subject string, header nats.Header, data []byte, fallback string) 
 	}
 
 	e.ID = header.Get(nats.MsgIdHdr) // ids are compared as they are
-	if e.ID == "" {
-		e.ID = fallback
-	}
+	e.ID = cmp.Or(e.ID, fallback)
 
 	get := e.Header.Get
 	e.Type = get("Tidegate-Event-Type")

@@ -1,6 +1,7 @@
 package migrations
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -203,16 +204,12 @@ func (c Capture) script(ctx context.Context, db *pgx.Conn, t *table) (*captureSc
 	}
 
 	s := &captureScript{Capture: c, table: t, gis: gis, features: len(c.Columns) == 0}
-	if s.SchemaVersion == 0 {
-		s.SchemaVersion = 1
-	}
+	s.SchemaVersion = cmp.Or(s.SchemaVersion, 1)
 	if s.AggregateType == "" {
 		_, s.AggregateType, _ = strings.Cut(t.name, ".")
 	}
 	needs := []string{"aggregate_type", "aggregate_id", "event_type", "payload"}
-	if s.Outbox == "" {
-		s.Outbox = "public.outbox"
-	}
+	s.Outbox = cmp.Or(s.Outbox, "public.outbox")
 	if s.features {
 		if s.geometry, err = c.geometry(t); err != nil {
 			return nil, err

@@ -2,6 +2,7 @@ package slot
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -93,12 +94,7 @@ func (s *State) reason() string {
 // MatchesSynchronous reports whether a walsender named app would count as a synchronous standby under the setting
 // synchronous_standby_names: FIRST, ANY and plain lists, quoted names, "*", in any case.
 func MatchesSynchronous(setting, app string) bool {
-	for _, name := range standbyNames(setting) {
-		if name == "*" || strings.EqualFold(name, app) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(standbyNames(setting), func(name string) bool { return name == "*" || strings.EqualFold(name, app) })
 }
 
 // standbyNames returns the names in the list: those in parentheses, if there are any.

@@ -134,8 +134,7 @@ func equal(ctx context.Context, q Querier, t *Table, key, column, value string, 
 
 // NotOfType reports whether a statement failed because a text was not a value of its type.
 func NotOfType(err error) bool {
-	var refusal *pgconn.PgError
-	return errors.As(err, &refusal) && strings.HasPrefix(refusal.Code, "22")
+	return strings.HasPrefix(pgerr.Code(err), "22")
 }
 
 // firstUserOID is the lowest OID of a type that is not built in.

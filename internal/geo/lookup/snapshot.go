@@ -2,6 +2,7 @@ package lookup
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -41,10 +42,5 @@ func (s *Snapshot) Sees(xid uint32) bool {
 	if int32(xid-s.xmax) >= 0 {
 		return false
 	}
-	for _, r := range s.running {
-		if r == xid {
-			return false
-		}
-	}
-	return true
+	return !slices.Contains(s.running, xid)
 }

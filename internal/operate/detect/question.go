@@ -1,6 +1,7 @@
 package detect
 
 import (
+	"maps"
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
@@ -39,9 +40,5 @@ func (f *Find) Answer(a config.Answer) {
 
 // forget removes a key, and those below it.
 func (f *Find) forget(key string) {
-	for name := range f.Keys {
-		if strings.HasPrefix(name+".", key+".") {
-			delete(f.Keys, name)
-		}
-	}
+	maps.DeleteFunc(f.Keys, func(name string, _ any) bool { return strings.HasPrefix(name+".", key+".") })
 }

@@ -4,6 +4,7 @@
 package doctor
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -99,17 +100,11 @@ type Options struct {
 }
 
 func (o Options) longTransaction() time.Duration {
-	if o.LongTransaction == 0 {
-		return 5 * time.Minute
-	}
-	return o.LongTransaction
+	return cmp.Or(o.LongTransaction, 5*time.Minute)
 }
 
 func (o Options) maxSubjects() float64 {
-	if o.MaxSubjects == 0 {
-		return 1e6
-	}
-	return o.MaxSubjects
+	return cmp.Or(o.MaxSubjects, 1e6)
 }
 
 // Run runs all checks, even after some have failed. If neither server answers, it returns after about half a minute.

@@ -173,9 +173,7 @@ func (s *Session) progress(now time.Time) pendingCheckpoint {
 	if p.Position.Compare(point.Position) > 0 { // p.Position is zero before the session's first row
 		point.Position = p.Position
 	}
-	if s.tracker.confirmable > point.Confirmable {
-		point.Confirmable = s.tracker.confirmable
-	}
+	point.Confirmable = max(point.Confirmable, s.tracker.confirmable)
 	point.Overlaps = point.Overlaps && point.Confirmable < s.WALEnd()
 	if !s.tracker.committedAt.IsZero() {
 		point.CommittedAt = s.tracker.committedAt
