@@ -269,14 +269,13 @@ func TestLossSeenOnlyOnceIsIgnored(t *testing.T) {
 	}
 	t.Run("stream", func(t *testing.T) {
 		c := connect(t, startServer(t, nil))
-		want := ensure(t, c, StreamConfig{Name: "S", Create: true}, "x.*")
+		ensure(t, c, StreamConfig{Name: "S", Create: true}, "x.*")
 		for name, read := range map[string]func() error{
 			"ensure": func() error {
 				_, err := c.EnsureStream(testContext(t), StreamConfig{Name: "S"}, []string{"x.*"}, true)
 				return err
 			},
-			"open":    func() error { _, err := c.OpenStream(testContext(t), "S", []string{"x.*"}); return err },
-			"recheck": func() error { return want.Recheck(testContext(t)) },
+			"open": func() error { _, err := c.OpenStream(testContext(t), "S", []string{"x.*"}); return err },
 		} {
 			t.Run(name, func(t *testing.T) {
 				refuseFirstRequest(t, c, `{"code":404,"err_code":10059,"description":"stream not found"}`)

@@ -139,19 +139,6 @@ func (s *Stream) Info(ctx context.Context) (State, error) {
 	return info.state, nil
 }
 
-// Recheck asks the stream's leader whether the stream still accepts what the bridge publishes. The error is a *NotCoveredError if
-// a subject was removed, and a *LostError if the stream is gone. To a publisher both look like an election: no answer comes.
-func (s *Stream) Recheck(ctx context.Context) error {
-	info, err := s.conn.streamInfoTwice(ctx, s.Name)
-	if errors.Is(err, jetstream.ErrStreamNotFound) {
-		return &LostError{Stream: s.Name, Reason: "the stream does not exist any more"}
-	}
-	if err != nil {
-		return fmt.Errorf("read configuration of stream %s: %w", s.Name, err)
-	}
-	return s.checkOwn(info)
-}
-
 // checkOwn returns a *NotCoveredError if the stream does not accept one of the subjects to which the bridge publishes.
 func (s *Stream) checkOwn(info *streamInfo) error {
 	for _, subject := range s.relied() {
@@ -196,7 +183,7 @@ func settingsOf(c *jetstream.StreamConfig) settings {
 }
 
 // Outdated reports whether a setting that affects publishing has changed since s was opened. Removed subjects and max_msg_size do not
-// count: Recheck and Reopen read those.
+// count: Verifier.Check and Reopen read those.
 func (s *Stream) Outdated(ctx context.Context) (bool, error) {
 	info, err := s.conn.streamInfo(ctx, s.Name)
 	if err != nil {

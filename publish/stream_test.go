@@ -128,14 +128,14 @@ func TestNarrowedOrDeletedStreamIsDetected(t *testing.T) {
 		t.Fatal(err)
 	}
 	var narrowed *NotCoveredError
-	if err := s.Recheck(testContext(t)); !errors.As(err, &narrowed) || narrowed.Subject != "x.*" {
+	if err := s.NewVerifier(Fingerprint{}).Check(testContext(t), Mark{}); !errors.As(err, &narrowed) || narrowed.Subject != "x.*" {
 		t.Fatalf("a narrowed stream: %v", err)
 	}
 	if err := c.JetStream().DeleteStream(testContext(t), "S"); err != nil {
 		t.Fatal(err)
 	}
 	var lost *LostError
-	if err := s.Recheck(testContext(t)); !errors.As(err, &lost) {
+	if err := s.NewVerifier(Fingerprint{}).Check(testContext(t), Mark{}); !errors.As(err, &lost) {
 		t.Fatalf("a deleted stream: %v", err)
 	}
 }
