@@ -58,9 +58,6 @@ func TestTokensAreAsDocumented(t *testing.T) {
 		if got := string(router.AppendToken(nil, []byte(row[0]))); got != row[1] {
 			t.Errorf("%q becomes %q, documented as %q", row[0], got, row[1])
 		}
-		if back, ok := router.Unescape(row[1]); !ok || back != row[0] {
-			t.Errorf("%q is decoded as %q, %v", row[1], back, ok)
-		}
 	}
 }
 

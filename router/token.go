@@ -1,7 +1,6 @@
 package router
 
 import (
-	"strings"
 	"unicode"
 	"unicode/utf8"
 )
@@ -13,7 +12,7 @@ const hexDigits = "0123456789ABCDEF"
 
 // AppendToken appends v to dst as exactly one subject token. Control characters, space, '.', '*', '>', '%', a leading
 // '$' and bytes that are not UTF-8 are percent-encoded in upper-case hexadecimal. An empty value becomes "%". Different
-// values have different tokens, and Unescape reverses the encoding.
+// values have different tokens, and percent-decoding reverses the encoding.
 func AppendToken(dst, v []byte) []byte {
 	if len(v) == 0 {
 		return append(dst, emptyToken...)
@@ -44,32 +43,4 @@ func classify(v []byte, first bool) (size int, keep bool) {
 	}
 	r, size := utf8.DecodeRune(v)
 	return size, !unicode.IsControl(r) && (r != utf8.RuneError || size > 1)
-}
-
-// Unescape returns the value of a token that AppendToken has written. ok is false for any other text.
-func Unescape(token string) (value string, ok bool) {
-	if token == emptyToken {
-		return "", true
-	}
-	var b strings.Builder
-	for rest := token; rest != ""; {
-		next := strings.IndexByte(rest, '%')
-		if next < 0 {
-			b.WriteString(rest)
-			break
-		}
-		b.WriteString(rest[:next])
-		if len(rest) < next+3 {
-			return "", false
-		}
-		high := strings.IndexByte(hexDigits, rest[next+1])
-		low := strings.IndexByte(hexDigits, rest[next+2])
-		if high < 0 || low < 0 {
-			return "", false
-		}
-		b.WriteByte(byte(high<<4 | low))
-		rest = rest[next+3:]
-	}
-	value = b.String()
-	return value, string(AppendToken(nil, []byte(value))) == token
 }

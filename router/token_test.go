@@ -26,16 +26,16 @@ func TestTokensAreEncodedAsDocumented(t *testing.T) {
 		if got := string(AppendToken([]byte("a."), []byte(value))); got != "a."+want {
 			t.Errorf("%q becomes %q, want %q", value, got, "a."+want)
 		}
-		if back, ok := Unescape(want); !ok || back != value {
-			t.Errorf("Unescape(%q) = %q, %v", want, back, ok)
+		if back, ok := unescape(want); !ok || back != value {
+			t.Errorf("unescape(%q) = %q, %v", want, back, ok)
 		}
 	}
 }
 
 func TestUnescapeRefusesInvalidTokens(t *testing.T) {
 	for _, token := range []string{"", "%%", "a%", "a%2", "%2e", "%GG", "%41", "a.b", "$x", "a b", "a%24", "\xff"} {
-		if value, ok := Unescape(token); ok {
-			t.Errorf("Unescape(%q) = %q", token, value)
+		if value, ok := unescape(token); ok {
+			t.Errorf("unescape(%q) = %q", token, value)
 		}
 	}
 }
@@ -46,14 +46,14 @@ func FuzzToken(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, a, b []byte) {
 		token := string(AppendToken(nil, a))
-		if back, ok := Unescape(token); !ok || back != string(a) {
+		if back, ok := unescape(token); !ok || back != string(a) {
 			t.Fatalf("%q becomes %q, and that %q, %v", a, token, back, ok)
 		}
 		if !bytes.Equal(a, b) && string(AppendToken(nil, b)) == token {
 			t.Fatalf("%q and %q both become %q", a, b, token)
 		}
-		if value, ok := Unescape(string(b)); ok && string(AppendToken(nil, []byte(value))) != string(b) {
-			t.Fatalf("Unescape(%q) = %q, which is encoded otherwise", b, value)
+		if value, ok := unescape(string(b)); ok && string(AppendToken(nil, []byte(value))) != string(b) {
+			t.Fatalf("unescape(%q) = %q, which is encoded otherwise", b, value)
 		}
 	})
 }
@@ -88,8 +88,36 @@ func FuzzSubject(f *testing.F) {
 		if len(tokens) != strings.Count(r.Subjects(), ".")+1 {
 			t.Fatalf("subject %q is not covered by %s", m.Subject, r.Subjects())
 		}
-		if back, ok := Unescape(tokens[1]); !ok || back != string(id) {
+		if back, ok := unescape(tokens[1]); !ok || back != string(id) {
 			t.Fatalf("id %q comes back as %q", id, back)
 		}
 	})
+}
+
+// unescape returns the value of a token that AppendToken has written. ok is false for any other text.
+func unescape(token string) (value string, ok bool) {
+	if token == emptyToken {
+		return "", true
+	}
+	var b strings.Builder
+	for rest := token; rest != ""; {
+		next := strings.IndexByte(rest, '%')
+		if next < 0 {
+			b.WriteString(rest)
+			break
+		}
+		b.WriteString(rest[:next])
+		if len(rest) < next+3 {
+			return "", false
+		}
+		high := strings.IndexByte(hexDigits, rest[next+1])
+		low := strings.IndexByte(hexDigits, rest[next+2])
+		if high < 0 || low < 0 {
+			return "", false
+		}
+		b.WriteByte(byte(high<<4 | low))
+		rest = rest[next+3:]
+	}
+	value = b.String()
+	return value, string(AppendToken(nil, []byte(value))) == token
 }

@@ -2,6 +2,7 @@ package acceptance_test
 
 import (
 	"fmt"
+	"net/url"
 	"strings"
 	"testing"
 
@@ -69,7 +70,10 @@ func wantToken(t *testing.T, subject string, at int, want string) {
 		t.Errorf("subject %q of %.40q has %d tokens", subject, want, len(tokens))
 		return
 	}
-	if got, ok := router.Unescape(tokens[at]); !ok || got != want {
+	if tokens[at] != string(router.AppendToken(nil, []byte(want))) {
+		t.Errorf("token %q is not that of %.40q", tokens[at], want)
+	}
+	if got, err := url.PathUnescape(tokens[at]); want != "" && (err != nil || got != want) {
 		t.Errorf("token %q is decoded as %.40q, not as %.40q", tokens[at], got, want)
 	}
 }
