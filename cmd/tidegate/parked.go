@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -68,7 +67,7 @@ func withParkedOf(ctx context.Context, cfg *config.Config, do func(context.Conte
 	}
 	conn, err := src.DialNATS(ctx, publish.Hooks{})
 	if err != nil {
-		return natsError(err)
+		return errorpolicy.ToNATSExit(err)
 	}
 	defer conn.Close()
 	if err := checkFormat(ctx, src, conn); err != nil {
@@ -76,7 +75,7 @@ func withParkedOf(ctx context.Context, cfg *config.Config, do func(context.Conte
 	}
 	p := &parked{source: cfg.Source.Name, conn: conn}
 	if p.rows, err = parking.List(ctx, conn, p.source); err != nil {
-		return natsError(err)
+		return errorpolicy.ToNATSExit(err)
 	}
 	return do(ctx, p)
 }
@@ -88,16 +87,9 @@ func checkFormat(ctx context.Context, src *source.Source, conn *publish.Conn) er
 	}
 	cp, err := conn.ReadCheckpoint(ctx, src.Config.Source.Name)
 	if err != nil {
-		return natsError(err)
+		return errorpolicy.ToNATSExit(err)
 	}
 	return format1.RequireUpgraded(cp)
-}
-
-func natsError(err error) error {
-	if errors.Is(err, context.Canceled) {
-		return err
-	}
-	return &exitcode.Error{Code: exitcode.NATS, Err: err, Hint: publish.Explain(err)}
 }
 
 // find returns the row that an argument names.

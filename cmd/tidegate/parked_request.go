@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
@@ -182,7 +183,7 @@ func (r *parkedRequest) whyNot(row *parking.Row) string {
 func (r *parkedRequest) send(ctx context.Context, cmd *cobra.Command, p *parked, rows []*parking.Row) error {
 	outcome, err := r.resolve(ctx, p, rows)
 	if err != nil {
-		return natsError(err)
+		return errorpolicy.ToNATSExit(err)
 	}
 
 	refused := map[uint64]string{}

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/operate/render"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
@@ -46,7 +47,7 @@ func newParkedShowCmd(s *settings) *cobra.Command {
 				err = errors.New("show parked row " + args[0] + ": it was removed")
 			}
 			if err != nil {
-				return natsError(err)
+				return errorpolicy.ToNATSExit(err)
 			}
 			if *asJSON {
 				return printJSON(cmd.OutOrStdout(), render.Content(r, blocker))

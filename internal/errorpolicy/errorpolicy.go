@@ -216,6 +216,14 @@ func FromNATS(err error) error {
 	return NATSError{err}
 }
 
+// ToNATSExit returns err with the exit code for NATS, whatever its kind. A cancellation is returned as it is.
+func ToNATSExit(err error) error {
+	if errors.Is(err, context.Canceled) {
+		return err
+	}
+	return &exitcode.Error{Code: exitcode.NATS, Err: err, Hint: publish.Explain(err)}
+}
+
 // classifyNATS is like classifyTable, for errors about streams and the checkpoint. code may be transient. Apart from the errors that it names,
 // it knows only those that FromNATS has marked.
 func classifyNATS(err error) (code int, hint string, known bool) {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/retry"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
@@ -58,7 +59,7 @@ func (r *Request) ask(ctx context.Context) (string, error) {
 	}
 	asked, err := parking.AskCopy(ctx, r.Conn, r.Source, r.Table, r.Box)
 	if err != nil {
-		return "", natsError(err)
+		return "", errorpolicy.ToNATSExit(err)
 	}
 
 	answerTimeout := min(r.Timeout, answerWithin)
@@ -68,7 +69,7 @@ func (r *Request) ask(ctx context.Context) (string, error) {
 	case errors.Is(err, context.DeadlineExceeded):
 		return "", errors.Join(r.failed("no answer from a bridge within "+answerTimeout.String(), hint), asked.Withdraw(ctx))
 	case err != nil:
-		return "", natsError(err)
+		return "", errorpolicy.ToNATSExit(err)
 	case asked.Refused[0] != "":
 		return "", r.failed(asked.Refused[0], "tidegate status shows the state of each table")
 	}
@@ -83,7 +84,7 @@ func (r *Request) follow(ctx context.Context, id string) (changes.Run, error) {
 	for {
 		ledger, err := r.readLedger(ctx)
 		if err != nil {
-			return seen, natsError(err)
+			return seen, errorpolicy.ToNATSExit(err)
 		}
 
 		now := ledger.Tables[r.Table].Copy
@@ -118,11 +119,4 @@ func (r *Request) readLedger(ctx context.Context) (changes.Ledger, error) {
 
 func (r *Request) failed(why, hint string) error {
 	return &exitcode.Error{Code: exitcode.Found, Err: fmt.Errorf("take a snapshot of %s: %s", r.Table, why), Hint: hint}
-}
-
-func natsError(err error) error {
-	if errors.Is(err, context.Canceled) {
-		return err
-	}
-	return &exitcode.Error{Code: exitcode.NATS, Err: err, Hint: publish.Explain(err)}
 }
