@@ -77,13 +77,13 @@ func (e *NotCoveredError) Hint() string {
 var ErrPurged = errors.New("the stream was purged")
 
 // LostError means that a stream no longer holds what it acknowledged. The messages at stream sequences From to To may be lost. They
-// were stored at After or later, and the last of them at Until or later.
+// were stored at After or later.
 type LostError struct {
 	Stream   string
 	From, To uint64
-	// After and Until are zero if they are not known.
-	After, Until time.Time
-	Reason       string
+	// After is zero if it is not known.
+	After  time.Time
+	Reason string
 	// Err is ErrPurged, or nil.
 	Err error
 }

@@ -23,8 +23,6 @@ type Stream struct {
 	MaxMsgSize        int
 	DuplicateWindow   time.Duration
 	Retention         jetstream.RetentionPolicy
-	Storage           jetstream.StorageType
-	Discard           jetstream.DiscardPolicy
 	Replicas          int
 	MaxMsgsPerSubject int64
 	// AtomicBatches is set if the stream accepts batches, and keeps all of their messages.
@@ -156,8 +154,6 @@ func (s *Stream) take(c *jetstream.StreamConfig) {
 	s.MaxMsgSize = int(c.MaxMsgSize)
 	s.DuplicateWindow = c.Duplicates
 	s.Retention = c.Retention
-	s.Storage = c.Storage
-	s.Discard = c.Discard
 	s.Replicas = c.Replicas
 	s.MaxMsgsPerSubject = c.MaxMsgsPerSubject
 	suitsBatches := c.AllowAtomicPublish && !s.removes() && c.RePublish == nil

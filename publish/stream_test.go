@@ -15,8 +15,12 @@ import (
 func TestStreamIsCreatedAsConfigured(t *testing.T) {
 	c := connect(t, startServer(t, nil))
 	s := ensure(t, c, StreamConfig{Name: "S", MaxAge: time.Hour, DuplicateWindow: time.Minute}, "x.*", "y.>")
+	info, err := c.streamInfo(testContext(t), "S")
+	if err != nil {
+		t.Fatal(err)
+	}
 	if fmt.Sprint(s.Subjects) != "[x.* y.>]" || s.DuplicateWindow != time.Minute || s.Replicas != 1 ||
-		s.Retention != jetstream.LimitsPolicy || s.Storage != jetstream.FileStorage || s.Discard != jetstream.DiscardNew {
+		s.Retention != jetstream.LimitsPolicy || info.config.Storage != jetstream.FileStorage || info.config.Discard != jetstream.DiscardNew {
 		t.Fatalf("stream %+v", s)
 	}
 	put(t, c, rowFor(s, "a", 1))

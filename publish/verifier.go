@@ -114,7 +114,7 @@ func (v *Verifier) readInfo(ctx context.Context, m Mark) (*streamInfo, error) {
 func (v *Verifier) lost(m Mark, reason string) *LostError {
 	return &LostError{
 		Stream: v.stream.Name, From: max(1, v.fingerprint.First), To: m.Seq,
-		After: v.fingerprint.FirstAt, Until: v.fingerprint.StoredAt, Reason: reason,
+		After: v.fingerprint.FirstAt, Reason: reason,
 	}
 }
 

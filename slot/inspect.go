@@ -30,7 +30,6 @@ type Server struct {
 	WALLevel         string
 	SynchronousNames string
 	Standby          bool
-	WALEnd           decoder.LSN
 	// Slot is nil if the slot does not exist.
 	Slot *State
 }
@@ -103,21 +102,13 @@ func (s *Server) read(ctx context.Context, conn *pgx.Conn) error {
 	const query = `
 		SELECT d.datname, d.oid, current_setting('server_version_num')::int, current_setting('wal_level'),
 		       current_setting('synchronous_standby_names'), pg_is_in_recovery(),
-		       CASE WHEN pg_is_in_recovery() THEN coalesce(pg_last_wal_replay_lsn(), '0/0')
-		            ELSE pg_current_wal_flush_lsn() END::text,
 		       has_function_privilege('pg_control_system()', 'execute')
 		       AND has_function_privilege('pg_control_checkpoint()', 'execute')
 		FROM pg_database d WHERE d.datname = current_database()`
-	var (
-		end     string
-		control bool
-	)
+	var control bool
 	err := conn.QueryRow(ctx, query).Scan(&s.Database, &s.DatabaseOID, &s.Version, &s.WALLevel,
-		&s.SynchronousNames, &s.Standby, &end, &control)
-	if err != nil {
-		return err
-	}
-	if s.WALEnd, err = decoder.ParseLSN(end); err != nil || !control {
+		&s.SynchronousNames, &s.Standby, &control)
+	if err != nil || !control {
 		return err
 	}
 	const identity = `SELECT s.system_identifier::text, c.timeline_id FROM pg_control_system() s, pg_control_checkpoint() c`

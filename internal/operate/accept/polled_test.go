@@ -122,7 +122,7 @@ func TestAPolledLossConcernsRowsOfAnyAgeUnlessTheStreamIsTrimmed(t *testing.T) {
 		{"TRIMMED", 1, true},
 		{"TRIMMED", 2, false},
 	} {
-		a.lostRecords.Streams = []*publish.LostError{{Stream: c.stream, From: c.from, To: 9, After: at, Until: at.Add(time.Hour)}}
+		a.lostRecords.Streams = []*publish.LostError{{Stream: c.stream, From: c.from, To: 9, After: at}}
 		wantLosses(fmt.Sprint(c), map[string]missing.Loss{c.stream: {Since: at, Whole: c.whole}})
 	}
 }

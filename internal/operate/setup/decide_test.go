@@ -158,7 +158,7 @@ func TestSubject(t *testing.T) {
 	const former, own = "outbox.{column:eventType...}", "outbox.{event_type}"
 	const kept = "keeps the subject that it had"
 	stream := func(subjects ...string) change {
-		return func(in *input) { in.NATS = NATS{Exists: true, Subjects: subjects} }
+		return func(in *input) { in.NATS = NATS{Subjects: subjects} }
 	}
 	noStream := func(in *input) { in.NATS = NATS{Stream: "OUTBOX"} }
 
@@ -233,7 +233,7 @@ func TestReplicas(t *testing.T) {
 		{"the only tier, behind a leaf node", given{nats(NATS{TierReplicas: 3})}, "3", "no tier for one replica"},
 		{"the only tier is for five", given{nats(NATS{Servers: 3, TierReplicas: 5})}, "5", "stream OUTBOX gets 5 replicas"},
 
-		{"the stream exists", given{nats(NATS{Exists: true})}, "", ""},
+		{"the stream exists", given{nats(NATS{Subjects: []string{">"}})}, "", ""},
 		{"the server is in no cluster", given{nats(NATS{Servers: 1, AccountHasRoom: true})}, "", ""},
 		{"NATS is neither named nor reached", nil, "", ""},
 

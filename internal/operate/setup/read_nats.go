@@ -29,8 +29,6 @@ type NATS struct {
 
 	// Stream is the name of the stream.
 	Stream string
-	// Exists is false also if NATS has not answered.
-	Exists bool
 	// Subjects are those that the stream takes, if it exists.
 	Subjects []string
 
@@ -59,7 +57,6 @@ func readNATS(ctx context.Context, flags *pflag.FlagSet) NATS {
 
 	stream, err := conn.JetStream().Stream(ctx, wanted.Name)
 	if err == nil {
-		n.Exists = true
 		n.Subjects = stream.CachedInfo().Config.Subjects
 		return n
 	}
