@@ -89,9 +89,10 @@ func TestClusterKeepsItsPortAndDataAfterACrash(t *testing.T) {
 	port, pid := cluster.Port(), cluster.PID()
 	run(t, cluster, "CREATE TABLE kept AS SELECT 42 AS n")
 	for _, mode := range []pgcluster.Mode{pgcluster.Immediate, pgcluster.Fast} {
-		if err := cluster.Restart(t.Context(), mode); err != nil {
+		if _, err := cluster.Stop(t.Context(), mode); err != nil {
 			t.Fatal(err)
 		}
+		start(t, cluster)
 		if got := mustQuery(t, cluster, "SELECT n::text FROM kept"); got != "42" {
 			t.Fatalf("after a restart: %q, want 42", got)
 		}
@@ -186,9 +187,10 @@ func TestChangedSettingAppliesAfterARestart(t *testing.T) {
 	if err := cluster.Set("max_connections", "33"); err != nil {
 		t.Fatal(err)
 	}
-	if err := cluster.Restart(t.Context(), pgcluster.Fast); err != nil {
+	if _, err := cluster.Stop(t.Context(), pgcluster.Fast); err != nil {
 		t.Fatal(err)
 	}
+	start(t, cluster)
 	if got := mustQuery(t, cluster, "SHOW max_connections"); got != "33" {
 		t.Errorf("max_connections %s, want 33", got)
 	}

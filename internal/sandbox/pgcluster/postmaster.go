@@ -178,14 +178,6 @@ func (c *Cluster) Stop(ctx context.Context, mode Mode) (time.Duration, error) {
 	}
 }
 
-// Restart stops the cluster and starts it again on the same port and data.
-func (c *Cluster) Restart(ctx context.Context, mode Mode) error {
-	if _, err := c.Stop(ctx, mode); err != nil {
-		return err
-	}
-	return c.Start(ctx)
-}
-
 // Reload makes the running cluster reload its settings.
 func (c *Cluster) Reload() error { return c.Signal(syscall.SIGHUP) }
 
