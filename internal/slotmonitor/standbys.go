@@ -172,7 +172,8 @@ func standbySlot(ctx context.Context, c *pgx.ConnConfig, ours *slot.Server, name
 	case ours.Slot == nil:
 		s.Doubt = "the primary has no slot of that name"
 	default:
-		s.checkWhetherCopy(ctx, c.ConnString(), ours.Slot, managed && !there.Slot.Lost())
+		standby := slot.Config{URL: c.ConnString(), Slot: name, Publication: name, Waits: pgsession.WaitsOf(conn.PgConn())}
+		s.checkWhetherCopy(ctx, standby, ours.Slot, managed && !there.Slot.Lost())
 	}
 	return s, nil
 }
@@ -180,8 +181,8 @@ func standbySlot(ctx context.Context, c *pgx.ConnConfig, ours *slot.Server, name
 // checkWhetherCopy sets copied or Doubt, unless the slot is certainly left over. Patroni and pg_failover_slots do not label their copies,
 // but advance them. A slot that a former primary has kept cannot be confirmed beyond the promotion of its successor.
 // managed means that one of these programs runs there.
-func (s *StandbySlot) checkWhetherCopy(ctx context.Context, url string, ours *slot.State, managed bool) {
-	advanced, err := isAfterPromotion(ctx, slot.Config{URL: url, Slot: s.Slot, Publication: s.Slot}, s.confirmed)
+func (s *StandbySlot) checkWhetherCopy(ctx context.Context, standby slot.Config, ours *slot.State, managed bool) {
+	advanced, err := isAfterPromotion(ctx, standby, s.confirmed)
 	switch {
 	case (advanced || managed) && s.confirmed+copyLag >= ours.Confirmed:
 		s.copied = true

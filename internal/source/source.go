@@ -123,7 +123,7 @@ func New(cfg *config.Config, log *slog.Logger) (*Source, error) {
 	return s, nil
 }
 
-// With returns a copy of s that connects as cfg says, which differs from s.Config only in its waits. Both share their outboxes.
+// With returns a copy of s that connects as cfg says, which has the outboxes of s.Config. Both copies share those.
 func (s *Source) With(cfg *config.Config) *Source {
 	own := *s
 	own.Config, own.Slot.Waits = cfg, cfg.Waits

@@ -38,9 +38,9 @@ func (w Waits) apply(config *pgconn.Config) {
 
 	silence := *cmp.Or(w.Silence, &Silence{})
 	if w.Limited() && config.RuntimeParams["replication"] == "" {
-		silence.After, silence.ProbeTimeout, silence.Impatient = cmp.Or(silence.After, w.Answer), w.Answer, true
+		silence.ProbeTimeout, silence.Impatient = w.Answer, true
 	}
-	if silence.After > 0 {
+	if silence.After > 0 || silence.Impatient {
 		w.Count(silence.Watch(config))
 	}
 }

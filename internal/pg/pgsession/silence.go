@@ -25,7 +25,7 @@ var ErrUnanswered = fmt.Errorf("PostgreSQL does not answer, and is not working o
 // So when nothing has arrived for a while, a brief second connection, the probe, asks the same server whether it is working on the
 // statement. If it is not, the statement fails with ErrUnanswered. If the server cannot tell, the statement goes on waiting.
 type Silence struct {
-	// After is how long nothing may arrive before the server is asked, and the interval of further probes.
+	// After is how long nothing may arrive before the server is asked, and the interval of further probes. If it is 0, no answer counts as lost.
 	After time.Duration
 	// ProbeTimeout limits each probe, with its login.
 	ProbeTimeout time.Duration

@@ -149,7 +149,7 @@ func (w *watch) act(found finding) {
 		w.interrupt(fmt.Errorf("wait for PostgreSQL at %s, which does not answer a new connection either: %w", w.socket.RemoteAddr(), os.ErrDeadlineExceeded))
 		return
 	}
-	if waited < w.After { // the statement or its answer may still be on a slow way
+	if w.After == 0 || waited < w.After { // the statement or its answer may still be on a slow way
 		w.timer.Reset(pause)
 		return
 	}

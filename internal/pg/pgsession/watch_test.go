@@ -1,10 +1,13 @@
 package pgsession_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -120,5 +123,36 @@ func TestAStatementEndsWhenTheServerStopsAnswering(t *testing.T) {
 	_, err := conn.Exec(t.Context(), "SELECT 1")
 	if !errors.Is(err, os.ErrDeadlineExceeded) || !slot.Transient(err) || !strings.Contains(err.Error(), "wait for PostgreSQL at") {
 		t.Errorf("got %v, want a timeout that names the server", err)
+	}
+}
+
+// A tunnel may refuse a further connection, and a balancer may lead it to another server.
+func TestARefusedProbeDoesNotEndAStatementOfACommandThatOnlyLooks(t *testing.T) {
+	t.Parallel()
+	url := testkit.SharedPostgres(t).PlainDatabase(t)
+	config, err := pgconn.ParseConfig(url)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var s silent
+	dial := config.DialFunc
+	config.DialFunc = func(ctx context.Context, network, address string) (net.Conn, error) {
+		if s.probes.Add(1) > 1 {
+			return nil, &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}
+		}
+		return dial(ctx, network, address)
+	}
+	if s.PgConn, err = (pgsession.Waits{Answer: 100 * time.Millisecond}).Open(t.Context(), config); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = s.Close(t.Context()) })
+
+	holder := testkit.Connect(t, url)
+	exec(t, holder, "SELECT pg_advisory_lock(1)")
+	done := s.start(t, "SELECT pg_advisory_lock(1)")
+	s.outlastsProbes(t, done)
+	exec(t, holder, "SELECT pg_advisory_unlock(1)")
+	if err := <-done; err != nil {
+		t.Error(err)
 	}
 }
