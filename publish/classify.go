@@ -173,3 +173,9 @@ func classifyClient(err error) (Class, string) {
 func isAny(err error, targets ...error) bool {
 	return slices.ContainsFunc(targets, func(target error) bool { return errors.Is(err, target) })
 }
+
+// IsStreamFull reports whether a limit of the stream, the account or the server has refused a message.
+func IsStreamFull(err error) bool {
+	_, reason := Classify(err)
+	return reason == ReasonStreamFull
+}

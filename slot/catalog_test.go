@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
@@ -26,7 +27,7 @@ func newCatalogConfig(t *testing.T, pg *testkit.PG) (Config, *pgx.Conn) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { closeSQL(conn) })
+	t.Cleanup(func() { pgsession.Close(conn) })
 	return c, conn
 }
 

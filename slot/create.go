@@ -14,6 +14,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 )
 
@@ -83,7 +84,7 @@ func CreateSlot(ctx context.Context, lock *slotlock.Lock, c Config, export bool)
 	if err != nil {
 		return nil, err
 	}
-	defer closeSQL(sql)
+	defer pgsession.Close(sql)
 	var version int
 	if err := sql.QueryRow(ctx, `SELECT current_setting('server_version_num')::int`).Scan(&version); err != nil {
 		return nil, fmt.Errorf("create slot %s: %w", c.Slot, classify(err, c))

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -75,12 +74,6 @@ func dialSQL(ctx context.Context, c Config, url, purpose string) (*pgx.Conn, err
 		return nil, fmt.Errorf(pinned.OpenSQL+"%w", classify(pgsession.Decisive(err), c))
 	}
 	return conn, nil
-}
-
-func closeSQL(conn *pgx.Conn) {
-	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-	defer cancel()
-	_ = conn.Close(ctx)
 }
 
 // Inspect reads what Check needs. Any role may call it.
@@ -154,7 +147,7 @@ func readHeld(ctx context.Context, c Config, conn *pgx.Conn, pid int) (h held, e
 		if conn, err = ConnectSQL(ctx, c, "position"); err != nil {
 			return h, err
 		}
-		defer closeSQL(conn)
+		defer pgsession.Close(conn)
 	}
 
 	const query = `SELECT coalesce(confirmed_flush_lsn, '0/0')::text, pg_current_wal_flush_lsn()::text,

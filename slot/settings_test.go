@@ -6,6 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
@@ -46,7 +47,7 @@ func TestRoleSettingsDoNotAffectConnections(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer closeSQL(sql)
+	defer pgsession.Close(sql)
 	for kind, pg := range map[string]*pgconn.PgConn{"SQL": sql.PgConn(), "replication": connect(t, c).pg} {
 		got := map[string]string{}
 		for name := range want {

@@ -8,6 +8,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 )
 
 const (
@@ -34,7 +36,7 @@ func Watch(ctx context.Context, c Config, onShutdown func()) error {
 			pause.reset()
 			reported = false
 			err = watchOne(ctx, conn, watchPing, watchTimeout)
-			closeSQL(conn)
+			pgsession.Close(conn)
 		}
 		if ctx.Err() != nil {
 			return context.Cause(ctx)

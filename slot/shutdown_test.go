@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
@@ -151,7 +152,7 @@ func TestWatchDetectsAServerThatStopsAnswering(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer closeSQL(conn)
+	defer pgsession.Close(conn)
 	done := make(chan error, 1)
 	go func() {
 		done <- watchOne(context.Background(), conn, 20*time.Millisecond, testkit.Patience(500*time.Millisecond))

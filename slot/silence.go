@@ -3,6 +3,8 @@ package slot
 import (
 	"context"
 	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 )
 
 // busyTimeout limits the query, because the replication connection is not read until it returns.
@@ -24,7 +26,7 @@ func (s *Stream) busy(ctx context.Context) bool {
 	if err != nil {
 		return false
 	}
-	defer closeSQL(conn)
+	defer pgsession.Close(conn)
 	const query = `
 		SELECT count(*) > 0 FROM pg_replication_slots s JOIN pg_stat_activity a ON a.pid = s.active_pid
 		WHERE s.slot_name = $1 AND a.pid = $2 AND coalesce(a.wait_event_type, '') NOT IN ('Activity', 'Client')`

@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/retry"
 )
 
@@ -38,7 +39,7 @@ func WaitFree(ctx context.Context, c Config, onHolder func(Holder)) error {
 	)
 	defer func() {
 		if conn != nil {
-			closeSQL(conn)
+			pgsession.Close(conn)
 		}
 	}()
 

@@ -166,7 +166,7 @@ var private = map[string][]string{
 	"internal/ordered":      {"internal/retry"},
 	"internal/incident":     {"internal/text/units"},
 	"internal/pg/pgsession": {"internal/pg/pgerr", "internal/pg/pgquote", "internal/retry"},
-	"internal/pg/slotlock":  {"internal/pg/pgerr", "internal/pg/pgquote", "internal/retry"},
+	"internal/pg/slotlock":  {"internal/pg/pgerr", "internal/pg/pgsession", "internal/pg/pgquote", "internal/retry"},
 	"internal/pg/charset":   {"internal/text/stray"},
 
 	"internal/process/natspull":  {"internal/process/natsreply", "internal/retry"},

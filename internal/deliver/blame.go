@@ -231,7 +231,7 @@ func (c *controller) blameApplication(r *request, now time.Time) receiver.Result
 	if !isLimit { // Under a limit, the pause alone sets the rate.
 		result.After = max(result.After, min(firstDelay*time.Duration(r.earlier.count+1), maxPause))
 	}
-	c.stall.eventsWaitUntil = latest(c.stall.eventsWaitUntil, now.Add(result.After+maxWaitInMemory))
+	c.stall.eventsWaitUntil = retry.Later(c.stall.eventsWaitUntil, now.Add(result.After+maxWaitInMemory))
 
 	if c.history.acceptedAt.After(r.ended) { // The trouble has ended during the probe.
 		return result

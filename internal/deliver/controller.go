@@ -145,10 +145,3 @@ func (c *controller) Await(ctx context.Context, id string) (receiver.Turn, error
 		}
 	}
 }
-
-func latest(a, b time.Time) time.Time {
-	if a.After(b) {
-		return a
-	}
-	return b
-}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -44,15 +43,8 @@ func New(js jetstream.JetStream, pool *pgxpool.Pool, app *Application, cfg inbox
 
 // Run delivers events until ctx ends, and then completes the requests that are under way. Its errors are those of inbox.Consumer.Run.
 func (d *Delivery) Run(ctx context.Context) error {
-	watching, stop := context.WithCancel(ctx)
-	var watchers sync.WaitGroup
-	watchers.Go(func() { d.watch(watching) })
-	watchers.Go(func() { d.logWaits(watching) })
-
-	err := d.Consumer.Run(receiver.With(ctx, d))
-	stop()
-	watchers.Wait()
-	return err
+	defer retry.InBackground(ctx, d.watch, d.logWaits)()
+	return d.Consumer.Run(receiver.With(ctx, d))
 }
 
 // Workers returns how many requests are made at a time.

@@ -3,6 +3,8 @@ package deliver
 import (
 	"maps"
 	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/retry"
 )
 
 const (
@@ -64,7 +66,7 @@ func newHistory() history {
 
 // accept records an accepted request, and forgets its event.
 func (h *history) accept(r *request) {
-	h.acceptedBegan = latest(h.acceptedBegan, r.began)
+	h.acceptedBegan = retry.Later(h.acceptedBegan, r.began)
 	h.acceptedAt = r.ended
 	delete(h.events, r.id)
 }

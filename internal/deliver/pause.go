@@ -42,7 +42,7 @@ func (p *pause) length() time.Duration {
 }
 
 // end returns when the next request may begin.
-func (p *pause) end() time.Time { return latest(p.lastRequest.Add(p.length()), p.retryAfterEnds) }
+func (p *pause) end() time.Time { return retry.Later(p.lastRequest.Add(p.length()), p.retryAfterEnds) }
 
 // fail records a failure of the application. Only a fair sample changes the interval.
 // began is when the request began. See controller.isFairSample.

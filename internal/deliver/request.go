@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/process/receiver"
+	"github.com/tidegate-cdc/tidegate/internal/retry"
 )
 
 // request is one request for an event, from its queue until its outcome. It collects the evidence for rule 2.
@@ -110,13 +111,13 @@ func (c *controller) investigate(ctx context.Context, r *request) {
 		case rejected: // It has done no harm, so others need not wait for the probe.
 			needsProbe = true
 			c.scheduler.release(r, c.pause.interval, now)
-			c.stall.eventsWaitUntil = latest(c.stall.eventsWaitUntil, now.Add(2*probeTimeout))
+			c.stall.eventsWaitUntil = retry.Later(c.stall.eventsWaitUntil, now.Add(2*probeTimeout))
 		case broken:
 			needsProbe = true
 		case refused: // Under a rate limit there are many, so only those that mean a long wait are worth a probe.
 			needsProbe = c.stall.isOutage() || c.stall.isLong(now) || r.retryAfter > maxWaitInMemory
 			if c.stall.failures > 0 {
-				since = latest(c.stall.Since, now.Add(-probeTimeout))
+				since = retry.Later(c.stall.Since, now.Add(-probeTimeout))
 			}
 		}
 	})

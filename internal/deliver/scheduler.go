@@ -3,6 +3,8 @@ package deliver
 import (
 	"cmp"
 	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/retry"
 )
 
 // queueName says in which queue an event waits for its request. The order matters: the higher the value, the more
@@ -200,7 +202,7 @@ func (s *scheduler) release(r *request, pause time.Duration, now time.Time) {
 		q.extraPlaces /= 2
 	}
 	if !r.earlier.queue.isRetryOrSuspect() || r.kind == accepted {
-		s.othersReturnAt = latest(s.othersReturnAt, now.Add(r.retryAfter+maxPause))
+		s.othersReturnAt = retry.Later(s.othersReturnAt, now.Add(r.retryAfter+maxPause))
 	}
 }
 
@@ -214,5 +216,5 @@ func (s *scheduler) wasOnlySuspect(r *request) bool {
 
 // coolDown leaves the application to the other events for a while. harm is how long a suspect may have kept it from them.
 func (s *scheduler) coolDown(harm time.Duration, now time.Time) {
-	s.cooldownEnds = latest(s.cooldownEnds, now.Add(min(cooldownFactor*harm, maxCooldown)))
+	s.cooldownEnds = retry.Later(s.cooldownEnds, now.Add(min(cooldownFactor*harm, maxCooldown)))
 }

@@ -18,7 +18,7 @@ const CauseNATSPermission = "nats_permission"
 func Cause(err error) string {
 	side, reason := Reason(err)
 	switch {
-	case isFull(err):
+	case publish.IsStreamFull(err):
 		return publish.ReasonStreamFull
 	case errors.Is(err, nats.ErrPermissionViolation), reason == publish.ReasonPermission:
 		return CauseNATSPermission

@@ -142,15 +142,10 @@ func Describe(err error) string {
 	if damaged := kvrecord.Damage(err); damaged != nil {
 		return err.Error() + "; " + damaged.Hint
 	}
-	if isFull(err) {
+	if publish.IsStreamFull(err) {
 		return "NATS has no room (" + publish.ReasonStreamFull + "): " + err.Error()
 	}
 	return err.Error()
-}
-
-func isFull(err error) bool {
-	_, reason := publish.Classify(err)
-	return reason == publish.ReasonStreamFull
 }
 
 // MakeRoom is the advice for publish.ReasonStreamFull.
@@ -182,7 +177,7 @@ func WaitingHint(err error) string {
 		return "if a controller such as NACK or Terraform owns the stream, add the subject to its list: see docs/high-availability.md"
 	case IsCoded(err):
 		return exitcode.Hint(err)
-	case isFull(err):
+	case publish.IsStreamFull(err):
 		if refused, is := errors.AsType[*publish.StreamError](err); is {
 			return cmp.Or(refused.Fix, MakeRoom)
 		}

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
 )
 
 // Boundary describes the rows of an outbox that a slot has not sent, and that nothing else accounts for. Every other pending row was sent by
@@ -99,7 +101,7 @@ func (t *Table) BoundaryAsOpened() (Boundary, error) {
 }
 
 // oidOfName selects the OID of the table $1. A cast to regclass would need a privilege on its schema.
-const oidOfName = "SELECT (" + oidOfNamed + ") FROM (SELECT $1::text AS name) AS named"
+const oidOfName = "SELECT (" + pgcatalog.OIDOfNamed + ") FROM (SELECT $1::text AS name) AS named"
 
 // Applies reports whether b, a stored boundary, describes the table and the settings of now, a result of NewBoundary.
 func (b Boundary) Applies(t *Table, now Boundary) bool {

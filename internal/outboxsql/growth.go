@@ -6,6 +6,9 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
 // Filler is what gives a column its value in a new row.
@@ -136,7 +139,7 @@ const inPartitionKey = `EXISTS (SELECT FROM pg_depend WHERE classid = 'pg_class'
 // result for each table, also after an error.
 func readGrowth(ctx context.Context, q Querier, tables, keys []string) ([]tableGrowth, error) {
 	query := `WITH wanted AS MATERIALIZED (SELECT named.n, found.oid, ` + isUniqueSQL("found.oid", "named.key") + ` AS is_unique
-			FROM unnest($1::text[], $2::text[]) WITH ORDINALITY AS named (name, key, n), LATERAL (` + oidOfNamed + `) AS found)
+			FROM unnest($1::text[], $2::text[]) WITH ORDINALITY AS named (name, key, n), LATERAL (` + pgcatalog.OIDOfNamed + `) AS found)
 		SELECT wanted.n, wanted.is_unique, (SELECT oid FROM pg_database WHERE datname = current_database()), wanted.oid, a.attnum, a.atttypmod,
 		a.attname::text, NOT a.attnotnull, (exact_time AND given = 'clock_timestamp()') IS TRUE,
 		(exact_time AND given IN ('now()', 'CURRENT_TIMESTAMP', 'transaction_timestamp()', 'statement_timestamp()')) IS TRUE,
@@ -167,7 +170,7 @@ func readGrowth(ctx context.Context, q Querier, tables, keys []string) ([]tableG
 	rows, _ := q.Query(ctx, query, tables, keys) // CollectRows returns its error
 	defaults, err := pgx.CollectRows(rows, pgx.RowToStructByPos[result])
 	if err != nil {
-		return all, fmt.Errorf("read defaults of %s: %w", nameAll(tables), err)
+		return all, fmt.Errorf("read defaults of %s: %w", units.NameOrNumber(tables), err)
 	}
 
 	for _, d := range defaults {

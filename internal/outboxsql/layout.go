@@ -7,6 +7,9 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
+
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
 // Layout is what a poller compares in each batch, to notice that a migration has changed the columns of an outbox.
@@ -41,7 +44,7 @@ func ReadLayouts(ctx context.Context, q Querier, specs []Spec) (map[string]Layou
 	}
 
 	const query = `SELECT named.name, attname::text = named.mark, atttypid::text, attname::text, attrelid, attnum
-		FROM unnest($1::text[], $2::text[]) AS named (name, mark) JOIN pg_attribute ON attrelid = (` + oidOfNamed + `) WHERE attnum > 0 AND NOT attisdropped`
+		FROM unnest($1::text[], $2::text[]) AS named (name, mark) JOIN pg_attribute ON attrelid = (` + pgcatalog.OIDOfNamed + `) WHERE attnum > 0 AND NOT attisdropped`
 	var (
 		table, typ string
 		isMark     bool
@@ -62,7 +65,7 @@ func ReadLayouts(ctx context.Context, q Querier, specs []Spec) (map[string]Layou
 		return nil
 	})
 	if err != nil {
-		return nil, fmt.Errorf("read columns of %s: %w", nameAll(names), err)
+		return nil, fmt.Errorf("read columns of %s: %w", units.NameOrNumber(names), err)
 	}
 	return all, nil
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
 // ErrMissing is the error of Open for a table that does not exist.
@@ -40,7 +41,7 @@ func OpenAll(ctx context.Context, q Querier, specs []Spec) ([]Opened, error) {
 	}
 	columns, err := ColumnsOfAll(ctx, q, names)
 	if err != nil {
-		return nil, fmt.Errorf("read columns of %s: %w", nameAll(names), err)
+		return nil, fmt.Errorf("read columns of %s: %w", units.NameOrNumber(names), err)
 	}
 	return openAll(ctx, q, specs, columns)
 }
@@ -116,16 +117,6 @@ func only(all []Opened, err error) (*Table, error) {
 	return all[0].Table, all[0].Unfit
 }
 
-// nameAll names tables in an error.
-func nameAll(tables []string) string {
-	if len(tables) == 1 {
-		return tables[0]
-	}
-	return fmt.Sprintf("%d tables", len(tables))
-}
-
-const oidOfNamed = pgcatalog.OIDOfNamed
-
 // Columns reads the columns of a table from the catalog. It returns none if the table does not exist. For a domain, it returns the base
 // type.
 func Columns(ctx context.Context, q Querier, table string) ([]event.Column, error) {
@@ -142,7 +133,7 @@ func ColumnsOfAll(ctx context.Context, q Querier, tables []string) (map[string][
 
 	const query = `WITH RECURSIVE typed AS (
 		SELECT named.name, a.attnum, a.attname, t.oid, t.typbasetype FROM (SELECT DISTINCT unnest($1::text[]) AS name) AS named
-		JOIN pg_attribute a ON a.attrelid = (` + oidOfNamed + `) JOIN pg_type t ON t.oid = a.atttypid
+		JOIN pg_attribute a ON a.attrelid = (` + pgcatalog.OIDOfNamed + `) JOIN pg_type t ON t.oid = a.atttypid
 		WHERE a.attnum > 0 AND NOT a.attisdropped
 		UNION ALL SELECT d.name, d.attnum, d.attname, t.oid, t.typbasetype FROM typed d JOIN pg_type t ON t.oid = d.typbasetype)
 		SELECT name, attname, oid FROM typed WHERE typbasetype = 0 ORDER BY attnum`

@@ -7,6 +7,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
 // Surveyed is what a watcher must know of a table before it reads any row. Like a description, it serves one round.
@@ -24,7 +25,7 @@ type Surveyed struct {
 func Survey(ctx context.Context, q Querier, tables []string) (map[string]Surveyed, error) {
 	const query = `SELECT named.name, (SELECT oid FROM pg_database WHERE datname = current_database()), t.oid, coalesce(` + mayReadSQL + `, false),
 		EXISTS (SELECT FROM pg_inherits WHERE inhparent = t.oid)
-		FROM unnest($1::text[]) AS named (name) JOIN pg_class t ON t.oid = (` + oidOfNamed + ")"
+		FROM unnest($1::text[]) AS named (name) JOIN pg_class t ON t.oid = (` + pgcatalog.OIDOfNamed + ")"
 	var (
 		name string
 		one  Surveyed
@@ -36,7 +37,7 @@ func Survey(ctx context.Context, q Querier, tables []string) (map[string]Surveye
 		return nil
 	})
 	if err != nil {
-		return nil, fmt.Errorf("read privileges on %s: %w", nameAll(tables), err)
+		return nil, fmt.Errorf("read privileges on %s: %w", units.NameOrNumber(tables), err)
 	}
 	return all, nil
 }
@@ -45,7 +46,7 @@ func Survey(ctx context.Context, q Querier, tables []string) (map[string]Surveye
 // names of the tables.
 func FullIndexesOfAll(ctx context.Context, q Querier, tables []string) (map[string]Indexes, error) {
 	const query = `SELECT named.name, ` + indexColumnsSQL + `
-		FROM unnest($1::text[]) AS named (name) JOIN pg_index i ON i.indrelid = (` + oidOfNamed + `) ` + indexJoinsSQL + `
+		FROM unnest($1::text[]) AS named (name) JOIN pg_index i ON i.indrelid = (` + pgcatalog.OIDOfNamed + `) ` + indexJoinsSQL + `
 		WHERE i.indisvalid AND i.indpred IS NULL ORDER BY i.indexrelid`
 	var (
 		name string
@@ -58,7 +59,7 @@ func FullIndexesOfAll(ctx context.Context, q Querier, tables []string) (map[stri
 		return nil
 	})
 	if err != nil {
-		return nil, fmt.Errorf("read indexes of %s: %w", nameAll(tables), err)
+		return nil, fmt.Errorf("read indexes of %s: %w", units.NameOrNumber(tables), err)
 	}
 	return all, nil
 }

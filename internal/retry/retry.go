@@ -1,8 +1,9 @@
-// Package retry waits between attempts.
+// Package retry waits: between attempts, until a time, and for work in the background.
 package retry
 
 import (
 	"context"
+	"sync"
 	"time"
 )
 
@@ -24,4 +25,25 @@ func AtRate(ctx context.Context, began time.Time, n int64, perSecond float64) er
 		return nil
 	}
 	return Sleep(ctx, time.Until(began.Add(time.Duration(float64(n)/perSecond*float64(time.Second)))))
+}
+
+// Later returns the later of two times.
+func Later(a, b time.Time) time.Time {
+	if b.After(a) {
+		return b
+	}
+	return a
+}
+
+// InBackground runs each job in a goroutine. stop ends their context, and waits for them.
+func InBackground(ctx context.Context, jobs ...func(context.Context)) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var running sync.WaitGroup
+	for _, job := range jobs {
+		running.Go(func() { job(ctx) })
+	}
+	return func() {
+		cancel()
+		running.Wait()
+	}
 }

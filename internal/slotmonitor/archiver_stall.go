@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/retry"
 )
 
 // PostgreSQL counts no failure if the archive command exits above 125, hangs or is empty. Such an archiver has stalled: more than
@@ -67,7 +68,7 @@ func readArchiving(ctx context.Context, conn *pgx.Conn, v *View) (*Archiving, er
 	if reset != nil {
 		a.Reset = *reset
 	}
-	a.Since = latest(latest(a.Archived, a.Reset), v.Started)
+	a.Since = retry.Later(retry.Later(a.Archived, a.Reset), v.Started)
 
 	// Archiving may have been off since an earlier run of the server, so a segment of that run proves nothing.
 	if segmentName.MatchString(file) && a.Archived.After(v.Started) {
@@ -97,7 +98,7 @@ func (a *Archiving) listWaiting(ctx context.Context, conn *pgx.Conn, wal decoder
 	current := a.segmentOf(wal)
 	a.From = current - min(current, decoder.LSN(segments*a.Segment))
 	if oldest != nil {
-		a.Since = latest(a.Since, *oldest)
+		a.Since = retry.Later(a.Since, *oldest)
 	}
 	return nil
 }
@@ -123,7 +124,7 @@ func followArchiving(before *Archiving, v *View) *Archiving {
 
 	standsStill := before != nil && a.hasSameStatistics(before) && before.From <= v.WAL
 	if standsStill {
-		a.Since = latest(a.Since, before.Since)
+		a.Since = retry.Later(a.Since, before.Since)
 	}
 	switch {
 	case a.From != 0:
@@ -165,11 +166,4 @@ func (a *Archiving) mayHideStall(v *View, walLimit int64) bool {
 	worst := *a
 	worst.From = a.Recorded
 	return worst.stalled(v, walLimit) != nil
-}
-
-func latest(a, b time.Time) time.Time {
-	if b.After(a) {
-		return b
-	}
-	return a
 }

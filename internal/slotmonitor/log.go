@@ -60,7 +60,7 @@ func (w *watcher) beat(ctx context.Context) {
 		w.Heartbeat.forgetTrip()
 		return
 	}
-	defer w.sql.Return(ctx, conn)
+	defer w.sql.Return(conn)
 
 	err = w.Heartbeat.Emit(bounded, conn, w.last)
 	if ctx.Err() != nil {

@@ -166,7 +166,7 @@ func newWatcher(o Options) *watcher {
 
 func (w *watcher) close(ctx context.Context) {
 	if w.Shared == nil {
-		w.sql.Reset(ctx)
+		w.sql.Reset()
 	}
 }
 
@@ -208,7 +208,7 @@ func (w *watcher) reports(unbounded context.Context) ([]Report, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer w.sql.Return(ctx, conn)
+	defer w.sql.Return(conn)
 
 	server := pgsession.ServerRun(conn)
 	if server != w.server {

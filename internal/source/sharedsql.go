@@ -19,7 +19,7 @@ func (s *Source) BorrowSQL(ctx context.Context, purpose string) (*pgx.Conn, erro
 		return sql, err
 	}
 	CloseSQL(ctx, sql)
-	s.Shared.Return(ctx, sql)
+	s.Shared.Return(sql)
 	return s.Shared.Borrow(ctx)
 }
 
@@ -30,7 +30,7 @@ func (s *Source) ReturnSQL(ctx context.Context, sql *pgx.Conn) {
 	case s.Shared == nil:
 		CloseSQL(ctx, sql)
 	default:
-		s.Shared.Return(ctx, sql)
+		s.Shared.Return(sql)
 	}
 }
 
@@ -45,5 +45,5 @@ func (l *LazySQL) Borrow(ctx context.Context) (sql *pgx.Conn, done func(), err e
 	bounded, cancel := context.WithTimeout(ctx, AnswerTimeout)
 	defer cancel()
 	sql, err = shared.Borrow(bounded)
-	return sql, func() { shared.Return(ctx, sql) }, err
+	return sql, func() { shared.Return(sql) }, err
 }

@@ -67,7 +67,7 @@ func Forget(ctx context.Context, b *instance.Resources, saved *publish.Checkpoin
 func recordForgotten(ctx context.Context, b *instance.Resources, youngest map[string]time.Time) error {
 	for table, committed := range youngest {
 		err := records.Of(b.Source, b.Conn).Under(slotlock.None).RecordForgotten(ctx, table, committed)
-		if err != nil && !isFull(err) {
+		if err != nil && !publish.IsStreamFull(err) {
 			return err
 		}
 	}

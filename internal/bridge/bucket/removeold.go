@@ -52,7 +52,7 @@ func (s *sweep) run(ctx context.Context) (err error) {
 	old = slices.DeleteFunc(old, func(e *publish.Message) bool { return e.Seq >= s.saved.Parked.Upto })
 	slices.Reverse(old) // a request before its answer: without the answer it would look unfinished
 	if err := s.settle(ctx, state.Last, old); err != nil {
-		if errors.Is(err, publish.ErrChanged) || isFull(err) { // another instance removes them, or none is left
+		if errors.Is(err, publish.ErrChanged) || publish.IsStreamFull(err) { // another instance removes them, or none is left
 			return nil
 		}
 		return err
@@ -100,7 +100,7 @@ func IsPassed(r *parking.Row, saved *publish.Checkpoint) bool {
 func (s *sweep) settle(ctx context.Context, last uint64, old []*publish.Message) error {
 	err := s.settled.Advance(ctx, s.res.Conn, s.source, last, s.open)
 	for _, e := range old {
-		if !isFull(err) {
+		if !publish.IsStreamFull(err) {
 			break
 		}
 		if e.Seq >= last {
@@ -114,11 +114,6 @@ func (s *sweep) settle(ctx context.Context, last uint64, old []*publish.Message)
 		}
 	}
 	return err
-}
-
-func isFull(err error) bool {
-	_, reason := publish.Classify(err)
-	return reason == publish.ReasonStreamFull
 }
 
 // sweep is one pass over the entries of a source.

@@ -2,7 +2,6 @@ package poller
 
 import (
 	"context"
-	"sync"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
@@ -28,7 +27,7 @@ const (
 // The stand-in has a connection only while it is needed, and the bridge goes on if it gets none. It does not renew this
 // instance's claim to the source, because a renewal should show that the workers are alive.
 func (p *presence) standIn(ctx context.Context, r *instance.Resources) (stop func()) {
-	return inBackground(ctx, func(ctx context.Context) {
+	return retry.InBackground(ctx, func(ctx context.Context) {
 		for p.awaitLateness(ctx, nil) {
 			if err := p.answerWhileLate(ctx, r); err != nil && ctx.Err() == nil {
 				r.Log.Debug("cannot listen for other sources while the workers are busy", "error", err)
@@ -36,17 +35,6 @@ func (p *presence) standIn(ctx context.Context, r *instance.Resources) (stop fun
 			}
 		}
 	})
-}
-
-// inBackground calls run in a new goroutine. stop ends its context, and waits for it.
-func inBackground(ctx context.Context, run func(context.Context)) (stop func()) {
-	ctx, cancel := context.WithCancel(ctx)
-	var running sync.WaitGroup
-	running.Go(func() { run(ctx) })
-	return func() {
-		cancel()
-		running.Wait()
-	}
 }
 
 // answerWhileLate opens a connection, and answers starting instances on it whenever the workers are late with that. It closes the

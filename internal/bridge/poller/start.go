@@ -221,7 +221,7 @@ func (s *Starter) checkPoller(ctx context.Context) (stop func()) {
 	if s.res.ForCommand || s.res.Health.WasReady() || done(ctx) {
 		return func() {}
 	}
-	return inBackground(ctx, func(ctx context.Context) {
+	return retry.InBackground(ctx, func(ctx context.Context) {
 		for retry.Sleep(ctx, fitness.CheckEvery) == nil && !done(ctx) {
 		}
 	})

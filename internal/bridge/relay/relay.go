@@ -5,7 +5,6 @@ package relay
 import (
 	"context"
 	"log/slog"
-	"sync"
 	"sync/atomic"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
@@ -15,6 +14,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/process/natsfault"
+	"github.com/tidegate-cdc/tidegate/internal/retry"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
@@ -81,12 +81,9 @@ func (r *Relay) PostgresFault() string {
 
 // RunSessions publishes until ctx ends or an error is permanent. After a clean stop it returns nil. Permanent errors are *exitcode.Error.
 func (r *Relay) RunSessions(ctx context.Context) error {
-	beating, stop := context.WithCancel(context.WithoutCancel(ctx)) // stall detection goes on during the shutdown, which still sends messages
-	var watching sync.WaitGroup
-	watching.Go(func() { r.Resources.Stall.Watch(beating) })
-	watching.Go(func() { r.Resources.Permissions.Run(beating, r.Resources.Source.TryNATS) })
-	defer watching.Wait()
-	defer stop()
+	watchPermissions := func(ctx context.Context) { r.Resources.Permissions.Run(ctx, r.Resources.Source.TryNATS) }
+	// Stall detection goes on during the shutdown, which still sends messages.
+	defer retry.InBackground(context.WithoutCancel(ctx), r.Resources.Stall.Watch, watchPermissions)()
 	return r.retrySessions(ctx)
 }
 

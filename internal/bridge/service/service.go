@@ -18,6 +18,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
+	"github.com/tidegate-cdc/tidegate/internal/retry"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -107,26 +108,21 @@ func (s *Service) Routes(ctx context.Context) http.Handler {
 // Publish publishes, and watches the slot and the outboxes, until ctx ends or an error is permanent. After a clean stop it returns nil.
 // Permanent errors are *exitcode.Error.
 func (s *Service) Publish(ctx context.Context) error {
-	ctx, cancel := context.WithCancel(ctx)
 	s.shareSQL()
-	defer s.source.Shared.Reset(ctx)
-	var watching sync.WaitGroup
-	defer watching.Wait()
-	defer cancel()
+	defer s.source.Shared.Reset()
+
+	jobs := []func(context.Context){s.watchJetStream, s.watchCaptures, s.watchUnsent, s.watchConsumers}
 	if s.source.Polls() {
-		watching.Go(func() { s.showWaitingPoller(ctx) })
+		jobs = append(jobs, s.showWaitingPoller)
 	} else {
-		watching.Go(func() { s.watchSlot(ctx) })
+		jobs = append(jobs, s.watchSlot)
 	}
-	watching.Go(func() { s.watchJetStream(ctx) })
 	if s.source.VerifiesNewRows() {
-		watching.Go(func() { s.verifyNewRows(ctx) })
+		jobs = append(jobs, s.verifyNewRows)
 	}
 	if s.Relay.MayReplaceSlot() && !s.source.Polls() {
-		watching.Go(func() { s.finishReplays(ctx) })
+		jobs = append(jobs, s.finishReplays)
 	}
-	watching.Go(func() { s.watchCaptures(ctx) })
-	watching.Go(func() { s.watchUnsent(ctx) })
-	watching.Go(func() { s.watchConsumers(ctx) })
+	defer retry.InBackground(ctx, jobs...)()
 	return s.Relay.RunSessions(ctx)
 }

@@ -33,7 +33,7 @@ func (s *Service) shareSQL() {
 // BeforeSession replaces the shared connection, because postgres.url may lead to another server by now.
 func (s *Service) BeforeSession(ctx context.Context) {
 	if s.source.Shared != nil {
-		s.source.Shared.Reset(ctx)
+		s.source.Shared.Reset()
 		s.lastReport.outdated() // the monitor connects again, so that tidegate remove sees this instance
 	}
 }

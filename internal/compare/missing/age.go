@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/retry"
 )
 
 // Three things hint at the age of a row, and each can mislead:
@@ -83,7 +84,7 @@ func (t *table) dated(operator string, at time.Time) string {
 
 // datedAfter returns the time after which a row must be dated to show that it was created after a moment, if dates can be ahead by so much.
 func (t *table) datedAfter(moment time.Time, ahead time.Duration) time.Time {
-	return latest(moment.Add(ahead), t.As.Redated)
+	return retry.Later(moment.Add(ahead), t.As.Redated)
 }
 
 // start describes the rows of a table's first messages. Its methods return SQL conditions that compare any row with them.
@@ -188,7 +189,7 @@ func (s *start) byTransaction() string {
 		return "false"
 	}
 
-	rows := all(written(">", afterXID), s.dated(">", latest(afterTime, s.As.Redated)), s.notInFuture())
+	rows := all(written(">", afterXID), s.dated(">", retry.Later(afterTime, s.As.Redated)), s.notInFuture())
 	if s.first.counter == "" {
 		return rows
 	}

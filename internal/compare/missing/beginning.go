@@ -1,6 +1,10 @@
 package missing
 
-import "time"
+import (
+	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/retry"
+)
 
 // beginning is where a table begins in its stream.
 type beginning struct {
@@ -19,9 +23,9 @@ func (f *facts) beginning(atRisk rowsAtRisk) beginning {
 		return beginning{since: "false"}
 	}
 
-	streamBegan := latest(f.stream.FirstAt, f.As.Moved)
+	streamBegan := retry.Later(f.stream.FirstAt, f.As.Moved)
 	if len(f.stream.firstRows) > 0 {
-		completeSince := latest(streamBegan, f.request.dismissed)
+		completeSince := retry.Later(streamBegan, f.request.dismissed)
 		if f.request.fromFirstMessage || f.keepsOnlyNewest() { // messages of others may be older than rows that were skipped or superseded
 			completeSince = time.Time{}
 		}
@@ -59,12 +63,12 @@ func (f *facts) neverRemovedRows() string {
 		return "false"
 	}
 
-	since := latest(f.request.dismissed, f.As.Moved)
+	since := retry.Later(f.request.dismissed, f.As.Moved)
 	if since.IsZero() {
 		return "true"
 	}
 	// A created_at that was added later may have given old rows a new time.
-	return f.dated(">=", latest(since, f.As.Redated.Add(time.Microsecond)))
+	return f.dated(">=", retry.Later(since, f.As.Redated.Add(time.Microsecond)))
 }
 
 // skippedRows returns the condition for the rows that the first start has left out, because of slot.snapshot: skip.

@@ -154,25 +154,17 @@ func (f *Found) Settles(i int) bool {
 }
 
 // Missing returns how many rows are missing.
-func (f *Found) Missing() (n int64) {
-	for i := range f.Tables {
-		n += f.Tables[i].Missing
-	}
-	return n
-}
+func (f *Found) Missing() int64 { return f.total(func(t *Counts) int64 { return t.Missing }) }
 
 // LeftOut returns how many rows of a gap were neither found in a stream nor selected.
-func (f *Found) LeftOut() (n int64) {
-	for i := range f.Tables {
-		n += f.Tables[i].LeftOut
-	}
-	return n
-}
+func (f *Found) LeftOut() int64 { return f.total(func(t *Counts) int64 { return t.LeftOut }) }
 
 // NotExamined returns how many rows have no message, and are too old to be called missing.
-func (f *Found) NotExamined() (n int64) {
+func (f *Found) NotExamined() int64 { return f.total(func(t *Counts) int64 { return t.NotExamined }) }
+
+func (f *Found) total(count func(*Counts) int64) (n int64) {
 	for i := range f.Tables {
-		n += f.Tables[i].NotExamined
+		n += count(&f.Tables[i])
 	}
 	return n
 }

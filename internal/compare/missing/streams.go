@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/internal/retry"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -80,7 +81,7 @@ func (r *run) noteRemovals(ctx context.Context, st *publish.Stream, state publis
 	if err != nil {
 		return err
 	}
-	completeSince := latest(state.FirstAt, now.FirstAt)
+	completeSince := retry.Later(state.FirstAt, now.FirstAt)
 	if now.Messages == 0 && state.Messages > 0 {
 		completeSince = r.snapshot.at
 	}
@@ -129,13 +130,6 @@ func (r *run) readMessages(ctx context.Context, st *publish.Stream, state publis
 // earliest returns the earlier of two times. It ignores one that is zero.
 func earliest(a, b time.Time) time.Time {
 	if a.IsZero() || (!b.IsZero() && b.Before(a)) {
-		return b
-	}
-	return a
-}
-
-func latest(a, b time.Time) time.Time {
-	if b.After(a) {
 		return b
 	}
 	return a

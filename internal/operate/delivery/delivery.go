@@ -58,7 +58,7 @@ func Run(ctx context.Context, cfg *config.Config, o Options, log *slog.Logger) e
 	if err != nil {
 		return err
 	}
-	defer inBackground(ctx, alerter.Run)()
+	defer retry.InBackground(ctx, alerter.Run)()
 
 	m := newMonitoring(cfg, alerter)
 	stop, err := m.serve(ctx, log)
@@ -74,7 +74,7 @@ func Run(ctx context.Context, cfg *config.Config, o Options, log *slog.Logger) e
 	}
 	defer pool.Close()
 	if o.NotifyURL != "" || o.PingURL != "" || m.listen != "" {
-		defer inBackground(ctx, func(ctx context.Context) { r.watch(ctx, pool) })()
+		defer retry.InBackground(ctx, func(ctx context.Context) { r.watch(ctx, pool) })()
 	}
 	return r.supervise(ctx, pool)
 }

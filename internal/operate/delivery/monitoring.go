@@ -4,7 +4,6 @@ import (
 	"context"
 	"log/slog"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -49,7 +48,7 @@ func (m *monitoring) serve(ctx context.Context, log *slog.Logger) (stop func(), 
 	log.Info("listening", "address", server.Addr())
 
 	// It goes on while the last requests are completed.
-	return inBackground(context.WithoutCancel(ctx), func(ctx context.Context) {
+	return retry.InBackground(context.WithoutCancel(ctx), func(ctx context.Context) {
 		if err := server.Serve(ctx); err != nil {
 			log.Error("metrics are no longer served", "error", err)
 		}
@@ -69,7 +68,7 @@ func (m *monitoring) follow(ctx context.Context, d *deliver.Delivery) (stop func
 	m.registry.MustRegister(m.followed)
 	m.delivery.Store(d)
 
-	return inBackground(ctx, func(ctx context.Context) {
+	return retry.InBackground(ctx, func(ctx context.Context) {
 		for retry.Sleep(ctx, 100*time.Millisecond) == nil {
 			stats := d.Consumer.Stats()
 			role := health.RoleStandby
@@ -86,17 +85,6 @@ func (m *monitoring) follow(ctx context.Context, d *deliver.Delivery) (stop func
 			}
 		}
 	})
-}
-
-// inBackground runs work in a goroutine. stop cancels its context, and waits for it.
-func inBackground(ctx context.Context, work func(context.Context)) (stop func()) {
-	ctx, cancel := context.WithCancel(ctx)
-	var running sync.WaitGroup
-	running.Go(func() { work(ctx) })
-	return func() {
-		cancel()
-		running.Wait()
-	}
 }
 
 // status returns the answer of /status.

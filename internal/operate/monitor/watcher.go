@@ -60,7 +60,7 @@ func newWatcher(cfg *config.Config, o slotmonitor.Options, last *lastSeen) (*wat
 // watch checks at each interval, and returns nil when ctx ends.
 func (w *watcher) watch(ctx context.Context) error {
 	o := w.options
-	defer o.Shared.Reset(ctx)
+	defer o.Shared.Reset()
 
 	var answer *bridgestatus.Status
 	o.Bridge = func(ctx context.Context) *slotmonitor.Bridge {
@@ -125,7 +125,7 @@ func (w *watcher) count(ctx context.Context) (*slotmonitor.Backlog, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer w.options.Shared.Return(ctx, conn)
+	defer w.options.Shared.Return(conn)
 
 	tx, err := conn.Begin(ctx)
 	if err != nil {

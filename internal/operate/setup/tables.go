@@ -1,7 +1,6 @@
 package setup
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 
@@ -97,22 +96,15 @@ func (d *decision) noteReplicaIdentities() {
 	}
 
 	if len(getFull) > 0 {
-		d.note("The SQL of tidegate init --sql gives REPLICA IDENTITY FULL to " + nameOrNumber(getFull) + ". " +
+		d.note("The SQL of tidegate init --sql gives REPLICA IDENTITY FULL to " + units.NameOrNumber(getFull) + ". " +
 			"Each update and delete then also writes the whole old row to the WAL, with its large values. " +
 			"Remove the entries that you do not need before you run it.")
 	}
 	if len(keyed) > 0 {
-		d.note("Messages of " + nameOrNumber(keyed) + " have no previous, and list large values that an update has not changed in unchanged. " +
+		d.note("Messages of " + units.NameOrNumber(keyed) + " have no previous, and list large values that an update has not changed in unchanged. " +
 			"To get both, run ALTER TABLE ... REPLICA IDENTITY FULL. " +
 			"With it, a virtual generated column or a publication with a column list makes the application's UPDATE and DELETE fail.")
 	}
-}
-
-func nameOrNumber(tables []string) string {
-	if len(tables) == 1 {
-		return tables[0]
-	}
-	return fmt.Sprintf("%d tables", len(tables))
 }
 
 // noteLayers names the tables with a geometry that no outbox refers to. Only a slot could publish them.

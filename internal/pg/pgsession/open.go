@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
@@ -64,4 +65,11 @@ func OpenPool(ctx context.Context, adjust func(*pgxpool.Config)) (*pgxpool.Pool,
 	}
 	adjust(config)
 	return pgxpool.NewWithConfig(ctx, config)
+}
+
+// Close closes a connection, and waits no more than a second for the server.
+func Close(conn interface{ Close(context.Context) error }) {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+	defer cancel()
+	_ = conn.Close(ctx)
 }

@@ -100,7 +100,7 @@ func (s *Shared) open(ctx context.Context, from origin) (*pgx.Conn, error) {
 		return nil, err
 	}
 	if err := conn.QueryRow(ctx, "SELECT pg_catalog.pg_postmaster_start_time()::text").Scan(&from.serverStart); err != nil {
-		disconnect(ctx, conn)
+		Close(conn)
 		return nil, fmt.Errorf("read the start time of the server: %w", err)
 	}
 	conn.PgConn().CustomData()[originKey] = from
@@ -109,9 +109,9 @@ func (s *Shared) open(ctx context.Context, from origin) (*pgx.Conn, error) {
 
 // Return takes a connection back, in any state. It keeps none to a standby, because the address may soon lead to the primary again.
 // conn must not be nil. It is closed if it is busy, in a transaction or from before a Reset, or if another one is idle.
-func (s *Shared) Return(ctx context.Context, conn *pgx.Conn) {
+func (s *Shared) Return(conn *pgx.Conn) {
 	if s.brief { // before the turn ends, so that the next job's connection is not a second one
-		disconnect(ctx, conn)
+		Close(conn)
 	}
 
 	pg := conn.PgConn()
@@ -128,7 +128,7 @@ func (s *Shared) Return(ctx context.Context, conn *pgx.Conn) {
 	s.endTurn()
 	s.mu.Unlock()
 	if !keeps {
-		disconnect(ctx, conn)
+		Close(conn)
 	}
 }
 
@@ -140,14 +140,14 @@ func (s *Shared) endTurn() {
 }
 
 // Reset closes the idle connection now, and the borrowed ones when they return.
-func (s *Shared) Reset(ctx context.Context) {
+func (s *Shared) Reset() {
 	s.mu.Lock()
 	conn := s.idle
 	s.idle = nil
 	s.resets++
 	s.mu.Unlock()
 	if conn != nil {
-		disconnect(ctx, conn)
+		Close(conn)
 	}
 }
 
@@ -160,10 +160,4 @@ func ServerRun(conn *pgx.Conn) string {
 func originOf(conn *pgx.Conn) origin {
 	from, _ := conn.PgConn().CustomData()[originKey].(origin)
 	return from
-}
-
-func disconnect(ctx context.Context, conn *pgx.Conn) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
-	defer cancel()
-	_ = conn.Close(ctx)
 }

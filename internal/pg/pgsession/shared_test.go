@@ -17,7 +17,7 @@ func TestSharedKeepsOneUsableConnection(t *testing.T) {
 	ctx := t.Context()
 	url := testkit.SharedPostgres(t).PlainDatabase(t)
 	shared := pgsession.NewShared(func(ctx context.Context) (*pgx.Conn, error) { return pgx.Connect(ctx, url) }, time.Millisecond)
-	defer shared.Reset(ctx)
+	defer shared.Reset()
 	borrow := func() *pgx.Conn {
 		conn, err := shared.Borrow(ctx)
 		if err != nil {
@@ -28,13 +28,13 @@ func TestSharedKeepsOneUsableConnection(t *testing.T) {
 	slow := borrow()
 	server := pgsession.ServerRun(slow)
 	further := borrow()
-	shared.Return(ctx, further)
-	shared.Return(ctx, slow)
+	shared.Return(further)
+	shared.Return(slow)
 	if !slow.IsClosed() || borrow() != further {
 		t.Fatal("after a slow job, not exactly one connection is kept")
 	}
-	shared.Reset(ctx)
-	shared.Return(ctx, further)
+	shared.Reset()
+	shared.Return(further)
 	if !further.IsClosed() {
 		t.Error("a borrowed connection outlives a reset")
 	}
@@ -43,7 +43,7 @@ func TestSharedKeepsOneUsableConnection(t *testing.T) {
 		t.Error("the same server has another name")
 	}
 	_ = broken.Close(ctx)
-	shared.Return(ctx, broken)
+	shared.Return(broken)
 	unfinished := borrow()
 	if pgsession.ServerRun(unfinished) == server {
 		t.Error("a server that may have crashed keeps its name")
@@ -51,7 +51,7 @@ func TestSharedKeepsOneUsableConnection(t *testing.T) {
 	if _, err := unfinished.Begin(ctx); err != nil {
 		t.Fatal(err)
 	}
-	shared.Return(ctx, unfinished)
+	shared.Return(unfinished)
 	if !unfinished.IsClosed() {
 		t.Error("an open transaction is passed on")
 	}
@@ -62,7 +62,7 @@ func TestUrgentJobDoesNotWaitForTheEndOfATurn(t *testing.T) {
 	ctx := t.Context()
 	url := testkit.SharedPostgres(t).PlainDatabase(t)
 	shared := pgsession.NewShared(func(ctx context.Context) (*pgx.Conn, error) { return pgx.Connect(ctx, url) }, time.Hour)
-	defer shared.Reset(ctx)
+	defer shared.Reset()
 	slow, err := shared.Borrow(ctx)
 	if err != nil {
 		t.Fatal(err)
@@ -74,8 +74,8 @@ func TestUrgentJobDoesNotWaitForTheEndOfATurn(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	shared.Return(ctx, further)
-	shared.Return(ctx, slow)
+	shared.Return(further)
+	shared.Return(slow)
 	if !slow.IsClosed() || further.IsClosed() {
 		t.Error("after the slow job, not exactly one connection is kept")
 	}

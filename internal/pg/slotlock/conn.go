@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 )
 
 // errNoConn is the error of a statement for None, or for a lock whose connection a stream has taken.
@@ -103,7 +105,7 @@ func own(pg *pgconn.PgConn, err error) (*Loan, error) {
 func (l *Loan) Return() {
 	l.ended.Do(func() {
 		if l.lock == nil {
-			closeConn(l.Conn)
+			pgsession.Close(l.Conn)
 			return
 		}
 		l.lock.endTurn()
@@ -119,10 +121,4 @@ func (l *Loan) HandOver() {
 			l.lock.endTurn()
 		}
 	})
-}
-
-func closeConn(pg *pgconn.PgConn) {
-	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-	defer cancel()
-	_ = pg.Close(ctx)
 }

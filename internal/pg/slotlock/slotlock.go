@@ -17,6 +17,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/retry"
 )
 
@@ -137,6 +138,6 @@ func (l *Lock) Release() {
 	l.turn <- struct{}{}
 	defer l.endTurn()
 	if l.pg != nil && !l.handedOver {
-		closeConn(l.pg)
+		pgsession.Close(l.pg)
 	}
 }

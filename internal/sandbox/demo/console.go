@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/retry"
 )
 
 // Console serves a page about the bridge.
@@ -22,16 +23,9 @@ func (o Options) startConsole(ctx context.Context, cfg *config.Config) (address 
 		o.say("no console: %v", err)
 		return "", func() {}
 	}
-	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	ended := make(chan struct{})
-	go func() {
-		defer close(ended)
+	return console.URL(), retry.InBackground(context.WithoutCancel(ctx), func(ctx context.Context) {
 		if err := console.Serve(ctx); err != nil {
 			o.say("the console has stopped: %v", err)
 		}
-	}()
-	return console.URL(), func() {
-		cancel()
-		<-ended
-	}
+	})
 }

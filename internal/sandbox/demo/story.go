@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"path/filepath"
-	"sync"
 	"syscall"
 	"time"
 
@@ -127,9 +126,7 @@ func (s *story) run(ctx context.Context) (*Summary, error) {
 
 // showCounts keeps the counts and other lines in view, until ctx ends or stop is called.
 func (s *story) showCounts(ctx context.Context, lines []string) (stop func()) {
-	ctx, cancel := context.WithCancel(ctx)
-	var showing sync.WaitGroup
-	showing.Go(func() {
+	return retry.InBackground(ctx, func(ctx context.Context) {
 		defer s.footer.Show()
 		for retry.Sleep(ctx, footerInterval) == nil {
 			committed, arrived, _ := s.ledger.counts()
@@ -137,10 +134,6 @@ func (s *story) showCounts(ctx context.Context, lines []string) (stop func()) {
 			s.footer.Show(append([]string{counts}, lines...)...)
 		}
 	})
-	return func() {
-		cancel()
-		showing.Wait()
-	}
 }
 
 func (s *story) startBridge(ctx context.Context) (err error) {

@@ -22,3 +22,11 @@ func Agree[N Integer](n N, one, many string) string {
 	}
 	return many
 }
+
+// NameOrNumber returns the name of a single table, or else how many there are.
+func NameOrNumber(tables []string) string {
+	if len(tables) == 1 {
+		return tables[0]
+	}
+	return fmt.Sprintf("%d tables", len(tables))
+}

@@ -108,7 +108,7 @@ func (m *Monitor) ask(ctx context.Context, query func(context.Context, *pgx.Conn
 		if err != nil {
 			return err
 		}
-		defer shared.Return(ctx, sql)
+		defer shared.Return(sql)
 		return query(ctx, sql)
 	}
 

@@ -174,7 +174,7 @@ func (s *Session) sendLater(r *ordered.Row) {
 			"stream", r.Stream.Name, "window", r.Stream.DuplicateWindow)
 	}
 	wait := min(max(now.Sub(s.duplicateSince)/4, minDuplicateRetry), maxDuplicateRetry)
-	s.duplicateUntil = later(s.duplicateUntil, now.Add(wait+minDuplicateRetry))
+	s.duplicateUntil = retry.Later(s.duplicateUntil, now.Add(wait+minDuplicateRetry))
 	s.Spawn(func(ctx context.Context) {
 		if retry.Sleep(ctx, wait) != nil {
 			return

@@ -113,10 +113,3 @@ func (s *Session) linkChanged(now time.Time) error {
 	}
 	return nil
 }
-
-func later(a, b time.Time) time.Time {
-	if a.After(b) {
-		return a
-	}
-	return b
-}
