@@ -95,7 +95,7 @@ func (a *Acceptance) openUnchanged(ctx context.Context) (*publish.Checkpoints, e
 	if err != nil {
 		return nil, errorpolicy.FromNATS(err)
 	}
-	if !publish.SameWrite(present, a.oldCheckpoint) {
+	if !a.holdsFor(present) {
 		return nil, overtaken(errWritten)
 	}
 	return checkpoints, nil

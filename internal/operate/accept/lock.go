@@ -1,8 +1,10 @@
 package accept
 
 import (
+	"bytes"
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
@@ -47,13 +49,25 @@ func (a *Acceptance) checkUnchanged(ctx context.Context) error {
 	if err != nil {
 		return errorpolicy.FromNATS(err)
 	}
-	if !publish.SameWrite(present, a.oldCheckpoint) {
+	if !a.holdsFor(present) {
 		return overtaken(errWritten)
 	}
 	if !source.IsSameSlot(srv.Slot, a.oldSlot) {
 		return overtaken(errSlotChanged)
 	}
 	return nil
+}
+
+// holdsFor reports whether the plan is still right for a checkpoint, which may be nil. After a restore, each start that is refused writes
+// the checkpoint again, and advances its time by a microsecond. A supervisor may do that more often than a plan can be made.
+func (a *Acceptance) holdsFor(present *publish.Checkpoint) bool {
+	read := a.oldCheckpoint
+	if present == nil || read == nil {
+		return present == read
+	}
+	stoodStill := present.WrittenAt.Sub(read.WrittenAt).Abs() < time.Millisecond
+	sameProgress := present.Position == read.Position && present.Confirmable == read.Confirmable
+	return stoodStill && sameProgress && bytes.Equal(present.Tables, read.Tables)
 }
 
 // DropSlot drops the slot that Read has found, and no other of that name. lock comes from Lock.

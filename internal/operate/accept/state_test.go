@@ -94,7 +94,7 @@ func TestTheFreshCheckpointOfAnotherSlotIsNotTakenOver(t *testing.T) {
 			t.Errorf("after %v: %v", age, err)
 		}
 	}
-	if publish.SameWrite(cp, nil) || publish.SameWrite(nil, cp) || !publish.SameWrite(nil, nil) {
+	if (&Acceptance{}).holdsFor(cp) || (&Acceptance{oldCheckpoint: cp}).holdsFor(nil) || !(&Acceptance{}).holdsFor(nil) {
 		t.Error("a checkpoint that came or went since the plan is not told from none")
 	}
 }
