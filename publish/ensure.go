@@ -183,12 +183,7 @@ func widened(s StreamConfig, has, subjects []string) (wider []string, err error)
 }
 
 func allCovered(patterns, subjects []string) bool {
-	for _, s := range subjects {
-		if !wildcard.AnyCovers(patterns, s) {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(subjects, func(s string) bool { return !wildcard.AnyCovers(patterns, s) })
 }
 
 // usable returns an error for a stream that cannot store a message and acknowledge it, or that one full subject would block.

@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"strings"
 	"time"
-	"unicode"
-	"unicode/utf8"
 
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 	"github.com/tidegate-cdc/tidegate/internal/text/units"
@@ -26,10 +24,7 @@ func age(d time.Duration) string {
 }
 
 // sentence returns a text with a capital letter and a full stop. It must not begin with a name.
-func sentence(text string) string {
-	first, n := utf8.DecodeRuneInString(text)
-	return string(unicode.ToUpper(first)) + strings.TrimSuffix(text[n:], ".") + "."
-}
+func sentence(text string) string { return units.Capital(strings.TrimSuffix(text, ".")) + "." }
 
 // printHowToListTables says where the names are that the output has left out, if it has.
 func printHowToListTables(out *screen.Screen, names *units.Tables) {

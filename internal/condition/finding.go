@@ -3,12 +3,11 @@ package condition
 import (
 	"cmp"
 	"time"
-	"unicode"
-	"unicode/utf8"
 
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/process/natsfault"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
 // Finding is one thing that is wrong with a source or its bridge. Reasons go into the JSON of the command. A person reads the rest.
@@ -76,18 +75,12 @@ func (f *Finding) Part() Part { return f.condition.Part }
 // key stays the same from look to look, while the finding lasts.
 func (f *Finding) key() string { return string(f.Kind) + ": " + cmp.Or(f.subject, f.Title) }
 
-// sentence returns a text that begins with a capital letter.
-func sentence(text string) string {
-	first, n := utf8.DecodeRuneInString(text)
-	return string(unicode.ToUpper(first)) + text[n:]
-}
-
 // finding returns a finding whose title is its reason.
 func finding(kind Kind, level slotmonitor.Level, reason, why, command string) Finding {
-	return Finding{Kind: kind, Level: level, Reasons: []string{reason}, Title: sentence(reason), Why: why, Command: command}
+	return Finding{Kind: kind, Level: level, Reasons: []string{reason}, Title: units.Capital(reason), Why: why, Command: command}
 }
 
 // warning returns a finding of the row that looks for it. It leaves the exit code of tidegate status as it is.
 func warning(subject, reason, hint string) Finding {
-	return Finding{Level: slotmonitor.Warn, Reasons: []string{reason}, Title: sentence(reason), Hint: hint, subject: subject}
+	return Finding{Level: slotmonitor.Warn, Reasons: []string{reason}, Title: units.Capital(reason), Hint: hint, subject: subject}
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/process/natsfault"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -71,7 +72,7 @@ func ownNATSFailure(kind Kind, level slotmonitor.Level, reason string, err error
 	found := finding(kind, level, reason, err.Error(), runDoctor)
 	found.Hint = publish.Explain(err)
 	if fault := natsfault.Of(err); fault.IsNamed() {
-		found.Title, found.Reasons = sentence(fault.Title()), []string{fault.Title()}
+		found.Title, found.Reasons = units.Capital(fault.Title()), []string{fault.Title()}
 		found.natsFault, found.namesServer = fault, fault.IsOfJetStream()
 	}
 	return found

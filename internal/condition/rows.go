@@ -54,7 +54,7 @@ func (f *Facts) parked() []Finding {
 		level, text = slotmonitor.Critical, "rows keep being parked, and none is stored: "+text
 	}
 	return []Finding{{
-		Level: level, Reasons: []string{text + ": tidegate parked list"}, Title: sentence(text), Command: "tidegate parked", Tab: "parked",
+		Level: level, Reasons: []string{text + ": tidegate parked list"}, Title: units.Capital(text), Command: "tidegate parked", Tab: "parked",
 		Why: "A parked row cannot be published as it is, and later rows of its aggregate wait behind it", subject: "rows",
 	}}
 }
@@ -62,7 +62,7 @@ func (f *Facts) parked() []Finding {
 // unsent judges the rows that nothing will publish. It is critical if the slot has missed ordinary inserts.
 func (f *Facts) unsent() (all []Finding) {
 	for _, u := range f.Unsent {
-		found := Finding{Kind: Unsent, Level: slotmonitor.Warn, Reasons: []string{u.String()}, Title: sentence(u.What), Why: sentence(u.Why), Command: u.Command}
+		found := Finding{Kind: Unsent, Level: slotmonitor.Warn, Reasons: []string{u.String()}, Title: units.Capital(u.What), Why: units.Capital(u.Why), Command: u.Command}
 		found.subject = u.Table + " " + u.Reason
 		if u.Reason == rowstate.PassedOver {
 			found.Level = slotmonitor.Critical

@@ -7,6 +7,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/pg/invalidation"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -46,13 +47,13 @@ func (f *Facts) slot() []Finding {
 
 	behind := Finding{
 		Kind: SlotRetains, Level: r.Level, Reasons: slices.Clone(r.Reasons),
-		Title:   sentence(r.Reasons[0]),
+		Title:   units.Capital(r.Reasons[0]),
 		Why:     strings.Join(slices.Concat(r.Reasons[1:], otherCauses), "; "),
 		subject: f.dangerOf(r), holder: byTransaction(r), forecast: !isCriticalNow(f.Limits, r), symptom: true,
-		chatTitle: sentence(retains(r)) + ": " + strings.Join(r.Reasons, "; ") + ". " + f.holderOf(r),
+		chatTitle: units.Capital(retains(r)) + ": " + strings.Join(r.Reasons, "; ") + ". " + f.holderOf(r),
 	}
 	if level, _ := f.levelOfWAL(r); level != r.Level { // The trouble is not its WAL.
-		behind.chatTitle = behind.Title + ". " + sentence(retains(r)) + ". " + f.holderOf(r)
+		behind.chatTitle = behind.Title + ". " + units.Capital(retains(r)) + ". " + f.holderOf(r)
 	}
 	return slices.Insert(drifts, 0, behind)
 }

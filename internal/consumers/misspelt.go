@@ -10,6 +10,8 @@ import (
 
 	"github.com/hbollon/go-edlib"
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
 const (
@@ -144,13 +146,11 @@ func variantsOf(filter string) (variants []string) {
 }
 
 func className(token string) string {
-	var name []rune
-	for _, word := range strings.FieldsFunc(token, isSeparator) {
-		letters := []rune(word)
-		letters[0] = unicode.ToUpper(letters[0])
-		name = append(name, letters...)
+	words := strings.FieldsFunc(token, isSeparator)
+	for i, word := range words {
+		words[i] = units.Capital(word)
 	}
-	return string(name)
+	return strings.Join(words, "")
 }
 
 // nearlyMatches reports whether each token of a filter matches that of a subject, or is near it.

@@ -1,6 +1,9 @@
 package geometry
 
-import "math"
+import (
+	"math"
+	"slices"
+)
 
 // Tile is a web map tile (web mercator, XYZ). At zoom Z the world has 2^Z columns X, counted from the west, and 2^Z rows Y,
 // counted from the north.
@@ -67,12 +70,7 @@ type block struct{ left, top, right, bottom int }
 func (b block) size() int { return (b.right - b.left + 1) * (b.bottom - b.top + 1) }
 
 func anyHolds(blocks []block, x, y int) bool {
-	for _, b := range blocks {
-		if b.left <= x && x <= b.right && b.top <= y && y <= b.bottom {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(blocks, func(b block) bool { return b.left <= x && x <= b.right && b.top <= y && y <= b.bottom })
 }
 
 // appendBlocks appends the tiles of a box, as two blocks if it crosses the antimeridian. margin is in tiles.

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -244,10 +245,8 @@ func (v *View) readSpilled(ctx context.Context, conn *pgx.Conn) error {
 
 // Slot returns the slot with a name; nil if there is none.
 func (v *View) Slot(name string) *Slot {
-	for i := range v.Slots {
-		if v.Slots[i].Name == name {
-			return &v.Slots[i]
-		}
+	if i := slices.IndexFunc(v.Slots, func(s Slot) bool { return s.Name == name }); i >= 0 {
+		return &v.Slots[i]
 	}
 	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"iter"
+	"slices"
 
 	"github.com/jackc/pgx/v5"
 
@@ -48,12 +49,7 @@ func (f *Found) MayLackSkipped(i int) bool {
 }
 
 func (f *Found) sideOf(name string) int {
-	for i, s := range f.sides {
-		if s.Table.Name == name {
-			return i
-		}
-	}
-	return -1
+	return slices.IndexFunc(f.sides, func(s *side) bool { return s.Table.Name == name })
 }
 
 // ReadMissing calls each with every missing row of a table, in the table's order. tx must still be the transaction of the

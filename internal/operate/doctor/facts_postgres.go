@@ -34,10 +34,8 @@ type database struct {
 
 // slot returns the row of the named slot, or nil.
 func (d *database) slot(name string) *pgcatalog.SlotRow {
-	for i := range d.slots {
-		if d.slots[i].Name == name {
-			return &d.slots[i]
-		}
+	if i := slices.IndexFunc(d.slots, func(s pgcatalog.SlotRow) bool { return s.Name == name }); i >= 0 {
+		return &d.slots[i]
 	}
 	return nil
 }

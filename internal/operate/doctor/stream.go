@@ -141,12 +141,7 @@ func overlappingStream(ctx context.Context, conn *publish.Conn, refused *refusal
 
 // streamAt returns the index of a stream in streams[]. config.Load ensures that the stream of each outbox is listed.
 func streamAt(cfg *config.Config, name string) int {
-	for i, s := range cfg.Streams {
-		if s.Name == name {
-			return i
-		}
-	}
-	return 0
+	return max(0, slices.IndexFunc(cfg.Streams, func(s config.Stream) bool { return s.Name == name }))
 }
 
 func addStreamCommand(conn *publish.Conn, cfg *config.Config, account *jetstream.AccountInfo, s *stream) string {

@@ -1,6 +1,10 @@
 package units
 
-import "fmt"
+import (
+	"fmt"
+	"unicode"
+	"unicode/utf8"
+)
 
 // Integer is a type in which things are counted.
 type Integer interface {
@@ -29,4 +33,10 @@ func NameOrNumber(tables []string) string {
 		return tables[0]
 	}
 	return fmt.Sprintf("%d tables", len(tables))
+}
+
+// Capital returns a text that begins with a capital letter.
+func Capital(text string) string {
+	first, n := utf8.DecodeRuneInString(text)
+	return string(unicode.ToUpper(first)) + text[n:]
 }
