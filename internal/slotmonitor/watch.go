@@ -68,7 +68,7 @@ const readTimeout = 10 * time.Second
 func Watch(ctx context.Context, o Options) {
 	w := newWatcher(o)
 	w.counter.reader = readerProgress{stored: o.Stored, maxWait: o.Interval / 2}
-	defer w.close(ctx)
+	defer w.close()
 
 	ticker := time.NewTicker(o.Interval)
 	defer ticker.Stop()
@@ -104,7 +104,7 @@ func Once(ctx context.Context, o Options, between time.Duration) ([]Report, erro
 	w := newWatcher(o)
 	w.once = true
 	w.counter.once = true
-	defer w.close(ctx)
+	defer w.close()
 	reports, err := w.reports(ctx)
 	for began := time.Now(); err == nil; {
 		select {
@@ -164,7 +164,7 @@ func newWatcher(o Options) *watcher {
 	}
 }
 
-func (w *watcher) close(ctx context.Context) {
+func (w *watcher) close() {
 	if w.Shared == nil {
 		w.sql.Reset()
 	}

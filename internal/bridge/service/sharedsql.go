@@ -31,7 +31,7 @@ func (s *Service) shareSQL() {
 }
 
 // BeforeSession replaces the shared connection, because postgres.url may lead to another server by now.
-func (s *Service) BeforeSession(ctx context.Context) {
+func (s *Service) BeforeSession() {
 	if s.source.Shared != nil {
 		s.source.Shared.Reset()
 		s.lastReport.outdated() // the monitor connects again, so that tidegate remove sees this instance

@@ -102,7 +102,7 @@ func TestBriefConnectionsFollowEachOther(t *testing.T) {
 				t.Error(err)
 				return
 			}
-			brief.Return(ctx, conn)
+			brief.Return(conn)
 		})
 	}
 	jobs.Wait()

@@ -114,7 +114,7 @@ func (s *Starter) runSession(ctx context.Context, lock *slotlock.Lock, next pipe
 	}
 	s.ownsSlot = true
 	s.res.CheckPermissions(ctx)
-	s.Observer.BeforeSession(ctx)
+	s.Observer.BeforeSession()
 	err = session.Run(ctx)
 	s.rememberEnd(session, err)
 	if o.Created != nil && session.Walsender.PID != 0 {

@@ -87,13 +87,13 @@ type Observer interface {
 	// pipeline.Options.RestartAfter, and may be nil.
 	BeginsAt(decoder.LSN) (restartAfter func() decoder.LSN)
 	// BeforeSession is called before the session takes the slot.
-	BeforeSession(context.Context)
+	BeforeSession()
 }
 
 type noObserver struct{}
 
 func (noObserver) BeginsAt(decoder.LSN) func() decoder.LSN { return nil }
-func (noObserver) BeforeSession(context.Context)           {}
+func (noObserver) BeforeSession()                          {}
 
 // New returns a starter. Nothing is connected yet.
 func New(res *instance.Resources) *Starter {
