@@ -153,14 +153,14 @@ type Lock interface{ Check(context.Context) error }
 // Save writes the checkpoint, unless the lock is lost. The error is a *ConflictError if another process has written the entry, and a *LostCheckpointError if
 // the entry was deleted or set back. After any other error the outcome is unknown, and the next Save resolves it.
 func (c *Checkpoints) Save(ctx context.Context, lock Lock, cp *Checkpoint) error {
+	if err := lock.Check(ctx); err != nil {
+		return err
+	}
 	if cp.Source != c.source {
 		return fmt.Errorf("write checkpoint of source %q: %q was loaded", cp.Source, c.source)
 	}
 	data, err := cp.encode(c.writer)
 	if err != nil {
-		return err
-	}
-	if err := lock.Check(ctx); err != nil {
 		return err
 	}
 

@@ -14,6 +14,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
@@ -167,7 +168,7 @@ func TestAHolderThatHasLostItsConnectionWritesNothing(t *testing.T) {
 
 	_, recordErr := kvrecord.Record[int]{Key: "any"}.Write(t.Context(), lock, nil, 1, kvrecord.Version{})
 	gapErr := records.Of(&source.Source{Config: &config.Config{}}, nil).Under(lock).CloseGap(t.Context(), &records.OpenGap{})
-	phaseErr := pipeline.SavePhase(t.Context(), lock, nil, &publish.Checkpoint{}, pipeline.ModeCopy, nil)
+	phaseErr := pipeline.SavePhase(t.Context(), lock, &instance.Resources{}, &publish.Checkpoint{}, pipeline.ModeCopy, nil)
 	_, dropErr := lock.DropSlot(t.Context(), created.ConsistentPoint)
 	_, createErr := slot.CreateSlot(t.Context(), lock, s.source.Slot, true)
 	_, connectErr := slot.ConnectOn(t.Context(), lock, s.source.Slot)
