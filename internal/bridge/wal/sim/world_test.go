@@ -216,7 +216,8 @@ func (w *world) start(fuse func(subject string) bool) {
 	if *showLog {
 		log = slog.New(slog.NewTextHandler(w.t.Output(), nil))
 	}
-	src, err := source.New(w.config, log)
+	// Each bridge gets a copy, because one that was killed may still read its own.
+	src, err := source.New(new(*w.config), log)
 	w.must(err)
 	for i, table := range []*decoder.Relation{piers, buoys} {
 		w.must(src.SetShape(src.Tables[i], &changes.Shape{
@@ -227,7 +228,7 @@ func (w *world) start(fuse func(subject string) bool) {
 	r := instance.NewResources(src)
 	b := &bridge{link: &link{server: w.server, delay: w.delay}, resources: r, done: make(chan struct{})}
 	ctx := w.t.Context()
-	w.config.DialNATS = b.dial
+	src.Config.DialNATS = b.dial
 	r.Conn, err = src.DialNATS(ctx, publish.Hooks{Disconnected: r.Link.Lost, Reconnected: r.Link.Back, Refused: r.Link.Refused})
 	w.must(err)
 	r.Link.Back()
