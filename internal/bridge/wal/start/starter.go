@@ -4,7 +4,6 @@
 package start
 
 import (
-	"context"
 	"log/slog"
 	"time"
 
