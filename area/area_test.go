@@ -1,7 +1,6 @@
 package area_test
 
 import (
-	"errors"
 	"fmt"
 	"math"
 	"math/rand/v2"
@@ -263,9 +262,8 @@ func TestInvalidAreasAndOptionsAreRefused(t *testing.T) {
 // errOf returns the error of a call with two results.
 func errOf[T any](_ T, err error) error { return err }
 
-// mustH3 returns the value of a call of h3-go, which also returns an error from version 4.2 on.
-func mustH3[T any](value T, errs ...error) T {
-	if err := errors.Join(errs...); err != nil {
+func mustH3[T any](value T, err error) T {
+	if err != nil {
 		panic(err)
 	}
 	return value

@@ -3,7 +3,6 @@
 package area
 
 import (
-	"errors"
 	"fmt"
 	"math"
 
@@ -13,7 +12,7 @@ import (
 // closest returns the cover with the finest resolution that needs at most limit filters, and the cells of those filters. H3's own polygon
 // fill is not used: it omits cells whose centre lies outside the polygon, although parts of them lie inside.
 func (a *Area) closest(finest, limit int, reach float64) (*Cover, []uint64, error) {
-	base, err := h3Result(h3.Res0Cells())
+	base, err := h3.Res0Cells()
 	if err != nil {
 		return nil, nil, fmt.Errorf("list H3 base cells: %w", err)
 	}
@@ -80,7 +79,7 @@ func (w *walk) add(c h3.Cell) (bool, error) {
 		return true, nil
 	}
 
-	children, err := h3Result(c.Children(c.Resolution() + 1))
+	children, err := c.Children(c.Resolution() + 1)
 	if err != nil {
 		return false, fmt.Errorf("divide H3 cell %v: %w", c, err)
 	}
@@ -110,11 +109,11 @@ const bulge = 1.1
 
 // placeOf returns the place of a cell, widened by so many metres.
 func placeOf(c h3.Cell, wider float64) (place, error) {
-	centre, err := h3Result(c.LatLng())
+	centre, err := c.LatLng()
 	if err != nil {
 		return place{}, err
 	}
-	corners, err := h3Result(c.Boundary())
+	corners, err := c.Boundary()
 	if err != nil {
 		return place{}, err
 	}
@@ -137,6 +136,3 @@ func placeOf(c h3.Cell, wider float64) (place, error) {
 	}
 	return place{box: b, reach: (radius + corner) * earthRadius}, nil
 }
-
-// h3Result accepts the results of a call of h3-go in both forms: version 4.1 returns a value, and later versions also an error.
-func h3Result[T any](value T, errs ...error) (T, error) { return value, errors.Join(errs...) }

@@ -30,7 +30,7 @@ jobs:
           fetch-depth: 0 # test-upgrade builds the last release
       - uses: actions/setup-go@b7ad1dad31e06c5925ef5d2fc7ad053ef454303e # v7.0.0
         with:
-          go-version: "1.26" # go.mod names only the oldest patch that works
+          go-version: "1.27" # go.mod names only the oldest patch that works
           check-latest: true
           cache-dependency-path: "**/go.sum"
       - run: pipx install ruff==0.16.9

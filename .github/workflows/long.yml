@@ -15,7 +15,7 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
       - uses: actions/setup-go@b7ad1dad31e06c5925ef5d2fc7ad053ef454303e # v7.0.0
         with:
-          go-version: "1.26" # go.mod names only the oldest patch that works
+          go-version: "1.27" # go.mod names only the oldest patch that works
           check-latest: true
           cache: false
       - id: read # the pieces of test/long.txt and test/soak.txt, each with its target
@@ -39,7 +39,7 @@ jobs:
           fetch-depth: 0 # some pieces build the released commits
       - uses: actions/setup-go@b7ad1dad31e06c5925ef5d2fc7ad053ef454303e # v7.0.0
         with:
-          go-version: "1.26" # go.mod names only the oldest patch that works
+          go-version: "1.27" # go.mod names only the oldest patch that works
           check-latest: true
           cache-dependency-path: "**/go.sum"
       - run: echo "$CONDA/condabin" >>"$GITHUB_PATH" # other versions of PostgreSQL come from conda-forge

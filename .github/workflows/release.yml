@@ -22,7 +22,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@b7ad1dad31e06c5925ef5d2fc7ad053ef454303e # v7.0.0
         with:
-          go-version: "1.26" # go.mod names only the oldest patch that works
+          go-version: "1.27" # go.mod names only the oldest patch that works
           check-latest: true
       - name: Check the notes before anything is published
         run: |

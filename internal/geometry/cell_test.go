@@ -1,7 +1,6 @@
 package geometry
 
 import (
-	"errors"
 	"math"
 	"strconv"
 	"strings"
@@ -152,9 +151,8 @@ func FuzzCellTokens(f *testing.F) {
 	})
 }
 
-// mustH3 returns the value of a call of h3-go, which also returns an error from version 4.2 on.
-func mustH3[T any](value T, errs ...error) T {
-	if err := errors.Join(errs...); err != nil {
+func mustH3[T any](value T, err error) T {
+	if err != nil {
 		panic(err)
 	}
 	return value

@@ -3,7 +3,6 @@
 package geometry
 
 import (
-	"errors"
 	"math"
 	"strconv"
 
@@ -16,7 +15,7 @@ func Cell(lon, lat float64, res int) (h3.Cell, bool) {
 	if !(math.Abs(lon) <= maxLon && math.Abs(lat) <= 90) || res < 0 || res > MaxResolution {
 		return 0, false
 	}
-	c, err := h3Result(h3.LatLngToCell(h3.LatLng{Lat: lat, Lng: lon}, res))
+	c, err := h3.LatLngToCell(h3.LatLng{Lat: lat, Lng: lon}, res)
 	if err != nil {
 		return 0, false
 	}
@@ -35,6 +34,3 @@ func ParseCell(s []byte) (uint64, bool) {
 	}
 	return n, true
 }
-
-// h3Result accepts the results of a call of h3-go in both forms: version 4.1 returns a value, and later versions also an error.
-func h3Result[T any](value T, errs ...error) (T, error) { return value, errors.Join(errs...) }

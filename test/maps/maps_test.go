@@ -5,7 +5,6 @@ package maps_test
 import (
 	"cmp"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -246,9 +245,8 @@ func (l *layer) checkTiles(before []string, listed map[[3]int]bool) {
 	}
 }
 
-// mustH3 returns the value of a call of h3-go, which also returns an error from version 4.2 on.
-func mustH3[T any](value T, errs ...error) T {
-	if err := errors.Join(errs...); err != nil {
+func mustH3[T any](value T, err error) T {
+	if err != nil {
 		panic(err)
 	}
 	return value
