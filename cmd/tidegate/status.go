@@ -129,6 +129,8 @@ func showStatus(cmd *cobra.Command, s *settings, cfg *config.Config, listen stri
 			return &exitcode.Error{Code: exitcode.Postgres, Err: errReported}
 		}
 		return &exitcode.Error{Code: exitcode.Postgres, Err: fmt.Errorf("neither the bridge nor PostgreSQL answers: %w", f.PostgresErr)}
+	case len(f.Unread) > 0 && len(f.Unread) == len(cfg.Outboxes) && f.Bridge == nil: // nothing can be read
+		return &exitcode.Error{Code: exitcode.Postgres, Err: errReported}
 	case st.Level.Bad():
 		return &exitcode.Error{Code: exitcode.Found, Err: errReported}
 	}

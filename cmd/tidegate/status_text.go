@@ -138,7 +138,9 @@ func addBacklog(facts *screen.Facts, f *condition.Facts) {
 	if b.Rows > 0 && b.Age > 0 {
 		text += ", the oldest for " + b.LongestWait().Span("")
 	}
-	if b.Why != "" {
+	if len(f.Unread) > 0 {
+		text += ", in the outboxes that can be read"
+	} else if b.Why != "" {
 		text += ", in the outboxes that are not locked"
 	}
 	facts.Add("unpublished", "%s", text)

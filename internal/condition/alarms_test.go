@@ -183,3 +183,16 @@ func TestALockIsCriticalOnceTheBridgeHasWaitedForTheCriticalAge(t *testing.T) {
 		}
 	}
 }
+
+func TestAStoppedOutboxIsCriticalAfterTheCriticalAge(t *testing.T) {
+	for _, what := range []string{"outbox public.t", "foreign table of public.t", "mark of public.t"} {
+		for waited, want := range map[time.Duration]slotmonitor.Level{14 * time.Minute: slotmonitor.Warn, 15 * time.Minute: slotmonitor.Critical} {
+			f := healthyAt(0)
+			f.Config.Source.Kind = "poll"
+			f.Bridge.Degraded = []health.Problem{{What: what, Since: f.Now.Add(-waited)}}
+			if got := firstOf(Judge(&f), RowsWait).Level; got != want {
+				t.Errorf("%s, after %v: got %s, want %s", what, waited, got, want)
+			}
+		}
+	}
+}

@@ -33,10 +33,22 @@ func (f *Facts) bridge() (all []Finding) {
 
 	for _, p := range b.Degraded {
 		if !hasOwnFinding(b, p) {
-			all = append(all, restriction(p))
+			all = append(all, f.escalated(p))
 		}
 	}
 	return all
+}
+
+// escalated returns the finding for a restriction. A polled outbox that is stopped may hide the age of its rows. So the time for which it has
+// been stopped takes the place of that age.
+func (f *Facts) escalated(p health.Problem) Finding {
+	found := restriction(p)
+	name, _ := nameOf(p)
+	isStopped := name == health.ProblemOutbox || name == health.ProblemForeign || name == health.ProblemMark
+	if isStopped && f.Config.Polls() && f.hasLastedTooLong(p) {
+		found.Level = slotmonitor.Critical
+	}
+	return found
 }
 
 // noBridge returns the finding for a bridge that does not answer. It is only a warning, because the bridge may run on another machine. If the slot

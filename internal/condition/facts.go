@@ -28,6 +28,7 @@ type Facts struct {
 	Backlog       *slotmonitor.Backlog // only with polling
 	PostgresErr   error
 	Locks         pgsession.TableLocks // on outboxes. Backlog leaves out those that cannot be read
+	Unread        map[string]error     // why polled outboxes cannot be read, by their names. Backlog leaves them out
 	Undecodable   string               // why PostgreSQL cannot decode the slot, if a trial has shown that
 	Tables        []changes.Status
 	TablesUnknown string

@@ -2,6 +2,8 @@ package condition
 
 import (
 	"cmp"
+	"maps"
+	"slices"
 
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
@@ -41,6 +43,7 @@ func (f *Facts) servers() (all []Finding) {
 			all = append(all, f.locked(lock.Table, lock.Text))
 		}
 	}
+	all = append(all, f.unread()...)
 	if pgsession.IsLockTimeout(f.PostgresErr) {
 		return append(all, f.locked("", f.PostgresErr.Error()))
 	}
@@ -68,15 +71,40 @@ func (f *Facts) locked(table, why string) Finding {
 		return found
 	}
 
-	limit := f.Config.Monitor.Critical.Age
 	for _, p := range f.Bridge.Degraded {
 		name, _ := nameOf(p)
 		isThisLock := name == health.ProblemLock && (table == "" || p.What == health.LockOn(table))
-		if isThisLock && limit > 0 && f.Now.Sub(p.Since) >= limit {
+		if isThisLock && f.hasLastedTooLong(p) {
 			found.Level = slotmonitor.Critical
 		}
 	}
 	return found
+}
+
+// hasLastedTooLong reports whether the bridge has had a problem for monitor.critical.age.
+func (f *Facts) hasLastedTooLong(p health.Problem) bool {
+	limit := f.Config.Monitor.Critical.Age
+	return limit > 0 && f.Now.Sub(p.Since) >= limit
+}
+
+// unread judges the polled outboxes that this process cannot read. One that the bridge reports as stopped has its finding already.
+func (f *Facts) unread() (all []Finding) {
+	for _, table := range slices.Sorted(maps.Keys(f.Unread)) {
+		isReported := func(p health.Problem) bool { return p.What == health.ProblemOutbox+" "+table }
+		if f.Bridge != nil && slices.ContainsFunc(f.Bridge.Degraded, isReported) {
+			continue
+		}
+		err := f.Unread[table]
+		found := finding(RowsWait, slotmonitor.Warn, "the outbox "+table+" cannot be read", err.Error(), "")
+		if found.Hint = exitcode.Hint(err); found.Hint == "" {
+			found.Command = runDoctor
+		}
+		if f.Bridge == nil {
+			found.Level = slotmonitor.Critical
+		}
+		all = append(all, found)
+	}
+	return all
 }
 
 // standby finds a monitor that cannot see the source's slot.

@@ -389,6 +389,9 @@ func (p *Polling) Finish() string {
 		"((t.tableoid, t.ctid, t.xmin::text::bigint) IN (SELECT unnest($1::oid[]), unnest($2::tid[]), unnest($3::bigint[])) AND " + p.t.Unpublished() + ") IS TRUE"
 }
 
+// ReturningPending returns a clause for Finish and FinishListed, if they mark rows. It tells for each row whether it is still pending.
+func (p *Polling) ReturningPending() string { return " RETURNING (" + p.t.Unpublished() + ") IS TRUE" }
+
 // SharedCtid returns the statement that names one of the relations $1 in which several rows have the same one of the ctids $2.
 func (p *Polling) SharedCtid() string {
 	return "SELECT (pg_identify_object('pg_class'::regclass, t.tableoid, 0)).identity" + p.t.From() +

@@ -25,7 +25,7 @@ type Backlog struct {
 	Age Number `json:"oldest_age_seconds"`
 	// Waited is the longest time for which a polled row can have waited. It is 0 unless that is less than Age, as with backdated rows.
 	Waited Number `json:"longest_wait_seconds,omitempty"`
-	// Why says why Rows is unknown. If Rows is known, it names the lock on an outbox that is left out.
+	// Why says why Rows is unknown. If Rows is known, it names the lock or the fault of an outbox that is left out.
 	Why string `json:"unknown,omitempty"`
 	// SlowedBy names an old transaction that slows polling down.
 	SlowedBy string `json:"slowed_by,omitempty"`

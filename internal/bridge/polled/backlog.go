@@ -23,46 +23,58 @@ type Counter struct {
 
 // CountSource is Count for all outboxes of a source. It reads their definitions each time, because they may have changed.
 func (c *Counter) CountSource(ctx context.Context, sql *pgx.Conn, src *source.Source) (slotmonitor.Backlog, error) {
-	tables, err := openAll(ctx, sql, src)
+	described, err := src.Describe(ctx, sql)
 	if err != nil {
 		return slotmonitor.Backlog{}, err
+	}
+	tables := make([]Table, len(src.Outboxes))
+	for i, o := range src.Outboxes {
+		if tables[i], _, err = Open(ctx, sql, described, o); err != nil {
+			return slotmonitor.Backlog{}, err
+		}
 	}
 	return c.Count(ctx, sql, tables)
 }
 
-func openAll(ctx context.Context, sql *pgx.Conn, src *source.Source) (tables []Table, err error) {
-	described, err := src.Describe(ctx, sql)
-	if err != nil {
-		return nil, err
-	}
-	for _, o := range src.Outboxes {
-		t, _, err := Open(ctx, sql, described, o)
-		if err != nil {
-			return nil, err
-		}
-		tables = append(tables, t)
-	}
-	return tables, nil
-}
-
-// Unpublished counts the unpublished rows of a source's outboxes once, also those that are not due. Errors are *exitcode.Error.
-func Unpublished(ctx context.Context, src *source.Source) (all slotmonitor.Backlog, err error) {
+// Unpublished counts the unpublished rows of a source's outboxes once, also those that are not due. It leaves out an outbox that cannot be
+// read, and returns its error in unread, by the name of its table. A lock timeout ends the whole count. Errors are *exitcode.Error.
+func Unpublished(ctx context.Context, src *source.Source) (all slotmonitor.Backlog, unread map[string]error, err error) {
 	defer func() { err = errorpolicy.ToExit(err) }()
 	sql, err := src.ConnectSQL(ctx, "status")
 	if err != nil {
-		return all, err
+		return all, nil, err
 	}
 	defer source.CloseSQL(ctx, sql)
-
-	tables, err := openAll(ctx, sql, src)
+	described, err := src.Describe(ctx, sql)
 	if err != nil {
-		return all, err
+		return all, nil, err
 	}
-	if all, err = new(Counter).Count(ctx, sql, tables); err != nil || !all.Rows.Known() {
-		return all, err
+
+	var (
+		counter Counter
+		sum     Sum
+		counted []Table
+	)
+	unread = map[string]error{}
+	for _, o := range src.Outboxes {
+		t, _, err := Open(ctx, sql, described, o)
+		if err == nil {
+			err = counter.Add(ctx, sql, t, &sum)
+		}
+		switch {
+		case err == nil:
+			counted = append(counted, t)
+		case ctx.Err() != nil, sql.IsClosed(), pgsession.IsLockTimeout(err):
+			return all, nil, err
+		default:
+			unread[o.Table.Name] = errorpolicy.ToExit(err)
+		}
 	}
-	err = countNotDue(ctx, sql, tables, &all)
-	return all, err
+	if all, err = counter.Total(ctx, sql, &sum); err != nil || !all.Rows.Known() {
+		return all, unread, err
+	}
+	err = countNotDue(ctx, sql, counted, &all)
+	return all, unread, err
 }
 
 // countTo is the number of unpublished rows at which counting stops.

@@ -6,8 +6,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/jackc/pgx/v5/pgconn"
-
 	"github.com/tidegate-cdc/tidegate/internal/bridge/bucket"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/polled"
@@ -24,7 +22,7 @@ type firstWorker interface {
 	pass(context.Context, pollFunc) (passResult, error)
 	isPollable(*table) bool
 	poll(context.Context, *table) (n int, again bool, err error)
-	finishRows(ctx context.Context, t *table, statement string, args ...any) (pgconn.CommandTag, error)
+	finishRows(ctx context.Context, t *table, statement string, args ...any) (int, error)
 	contain(context.Context, *table, error) error
 	stop(t *table, err error, final bool) error
 }

@@ -3,8 +3,11 @@ package poller
 import (
 	"context"
 	"errors"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
@@ -35,10 +38,29 @@ func (w *worker) contain(ctx context.Context, t *table, err error) error {
 	if pgsession.IsLockTimeout(err) {
 		return w.setBackLocked(ctx, t)
 	}
-	// An error with an exit code, such as a refused mark, is final for the outbox. Each further try would send the unmarked rows again, if
-	// their stream has removed their messages meanwhile.
-	err = retryIfAltered(err)
-	return w.stop(t, err, errorpolicy.IsCoded(err))
+	// After a refused mark, each further try would send the unmarked rows again, if their stream has removed their messages meanwhile.
+	final := isRefusedMark(err) && t.streamRemoves()
+	return w.stop(t, retryIfAltered(err), final)
+}
+
+// outboxError marks an error that concerns only one outbox, although it may have no SQLSTATE that shows this.
+type outboxError struct {
+	error
+	// refusedMark is set if the application has kept stored rows from being marked or deleted.
+	refusedMark bool
+}
+
+func (e outboxError) Unwrap() error { return e.error }
+
+func isRefusedMark(err error) bool {
+	own, _ := errors.AsType[outboxError](err)
+	return own.refusedMark
+}
+
+// streamRemoves reports whether the outbox's stream removes consumed messages, or has a limit for each subject. A later batch may then
+// not find the messages of rows that were left unmarked, and would store them twice.
+func (t *table) streamRemoves() bool {
+	return t.Stream.Retention != jetstream.LimitsPolicy || t.Stream.MaxMsgsPerSubject > 0
 }
 
 // concernsOneOutbox reports whether other outboxes may work despite an error. A wrong false interrupts healthy outboxes. A wrong true
@@ -46,6 +68,9 @@ func (w *worker) contain(ctx context.Context, t *table, err error) error {
 func concernsOneOutbox(err error) bool {
 	if errors.Is(err, errorpolicy.ErrHeldUp) || errors.As(err, new(errorpolicy.NATSError)) {
 		return false
+	}
+	if errors.As(err, new(outboxError)) || mayBeOfForeignServer(err) {
+		return true
 	}
 	code := pgerr.Code(err)
 	if len(code) < 2 {
@@ -61,7 +86,18 @@ func concernsOneOutbox(err error) bool {
 	return true
 }
 
-// stop sets an outbox back because of an error, and returns nil. With final, this session does not try the outbox again.
+// mayBeOfForeignServer reports whether PostgreSQL may only be passing on the failure of another server, such as that of a foreign
+// partition. The poller's own session survives such an error. It either is about a connection, or has a context, such as the remote statement.
+func mayBeOfForeignServer(err error) bool {
+	server, answered := errors.AsType[*pgconn.PgError](err)
+	if !answered || server.SeverityUnlocalized != "ERROR" {
+		return false
+	}
+	const ofPooler = "08P01"
+	return server.Where != "" || strings.HasPrefix(server.Code, "08") && server.Code != ofPooler
+}
+
+// stop sets an outbox back because of an error, and returns nil. With final, this process does not try the outbox again.
 //
 // It returns the error instead if all outboxes have failed, if the source has only one, or if the poller runs for a command. That ends
 // the session, and errorpolicy decides whether another follows.

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/tidegate-cdc/tidegate/internal/bridge/polled"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 )
 
@@ -23,7 +24,7 @@ func (w *worker) finish(ctx context.Context, b *batch) (int, error) {
 		return 0, nil
 	}
 	done, err := w.finishRows(ctx, b.table, b.sql.Finish(), finishArgs(rows)...)
-	if err == nil && done.RowsAffected() != int64(len(rows)) {
+	if err == nil && done != len(rows) {
 		err = w.finishUpdated(ctx, b)
 	}
 	return len(rows), err
@@ -53,34 +54,70 @@ func finishArgs(rows []*row) []any {
 //   - A row with the same event is finished. For example, a framework has only counted an attempt in it.
 //   - A row whose event was changed stays unpublished, and the error is errUpdated. A mark would lose the new event.
 //   - The same holds for a new row that has taken the id of a published one.
+//   - A row with the same event that stays pending is a refused mark. A trigger or a rule has skipped it without an error.
 func (w *worker) finishUpdated(ctx context.Context, b *batch) error {
+	left, err := b.readUnfinished(ctx)
+	if err != nil {
+		return err
+	}
+	if len(left.ids) > 0 {
+		if _, err := w.db.Exec(ctx, prepareFinish); err != nil { // set a new savepoint, so that a lock timeout does not undo the marks so far
+			return err
+		}
+		done, err := w.finishRows(ctx, b.table, b.sql.FinishListed(), b.parts(), left.ids, left.versions)
+		if err != nil {
+			return err
+		}
+		if done < len(left.ids) {
+			if left, err = b.readUnfinished(ctx); err != nil {
+				return err
+			}
+			if len(left.ids) > 0 {
+				return b.skippedMark()
+			}
+		}
+	}
+	if left.changed {
+		return errUpdated
+	}
+	return nil
+}
+
+// unfinished describes the published rows of a batch that are still pending in their table.
+type unfinished struct {
+	// ids and versions are those of the rows that hold the event that was published.
+	ids, versions []int64
+	// changed is set if a row holds another event.
+	changed bool
+}
+
+// readUnfinished reads the published rows of a batch again by id, and compares those that are pending with what was published.
+func (b *batch) readUnfinished(ctx context.Context) (left unfinished, err error) {
 	published := map[int64]*row{}
 	for _, r := range b.rows {
 		if r.finished {
 			published[r.id] = r
 		}
 	}
-	var ids, versions []int64
-	parts, changed := slices.Collect(maps.Keys(b.read)), false
-	err := b.query(ctx, b.sql.Listed(true), []any{parts, slices.Collect(maps.Keys(published))}, func(r *row) bool {
+	err = b.query(ctx, b.sql.Listed(true), []any{b.parts(), slices.Collect(maps.Keys(published))}, func(r *row) bool {
 		if was := published[r.id]; was != nil && was.rowIdentity == r.rowIdentity && was.digest == b.digestOf(r) {
-			ids, versions = append(ids, r.id), append(versions, r.version)
+			left.ids, left.versions = append(left.ids, r.id), append(left.versions, r.version)
 		} else if was != nil {
-			changed = true
+			left.changed = true
 		}
 		return true
 	})
-	if err != nil {
-		return err
-	}
-	if _, err := w.db.Exec(ctx, prepareFinish); err != nil { // set a new savepoint, so that a lock timeout does not undo the marks so far
-		return err
-	}
-	done, err := w.finishRows(ctx, b.table, b.sql.FinishListed(), parts, ids, versions)
-	if err == nil && (changed || done.RowsAffected() < int64(len(ids))) {
-		return errUpdated
-	}
-	return err
+	return left, err
+}
+
+// parts returns the partitions of which the batch has read rows.
+func (b *batch) parts() []int32 { return slices.Collect(maps.Keys(b.read)) }
+
+// skippedMark returns the error for rows that stay pending although the statement that finishes them has succeeded.
+func (t *table) skippedMark() error {
+	verb := polled.Finishes(t.described.Marks)
+	return refusedMark(fmt.Errorf("%s published rows: a trigger or a rule leaves them pending", verb),
+		"change the triggers and rules of "+t.Table.Name+", so that they let the bridge "+verb+" rows")
 }
 
 // digestOf returns a hash of a row's event: its key, aggregate, type, version and payload. Two equal hashes show that an UPDATE has not

@@ -213,14 +213,16 @@ func (t *table) examine(ctx context.Context, s survey) (*opening, error) {
 // admit hands an outbox that has passed all checks to the workers. It warns if polling will be slow, or the order inexact. It also pins the
 // columns that the outbox uses, so that later sessions use the same ones.
 func (t *table) admit(o *opening, known *batchRecords) {
-	for _, problem := range o.mild {
-		t.res.Log.Warn("outbox polling is slow", "table", t.Table.Name, "reason", problem.Seen, "hint", sqlcaution.Append(problem.Hint()))
+	was := t.opened.Load() // an outbox that keeps failing is admitted for each try, which must not repeat the warnings
+	if was == nil || len(was.mild) != len(o.mild) {
+		for _, problem := range o.mild {
+			t.res.Log.Warn("outbox polling is slow", "table", t.Table.Name, "reason", problem.Seen, "hint", sqlcaution.Append(problem.Hint()))
+		}
 	}
 	o.Described.Binding.Pin()
 	t.res.Source.LogUnnamed(t.Outbox, o.Described.Binding)
 	// A poller has no other source of order than the columns. So if several rows may have the same time, any event may be affected.
-	order, _ := o.Described.Order() // no error, because examine refuses a table without an order
-	if doubt := order.Doubt(); doubt != "" {
+	if doubt := o.orderDoubt(); doubt != "" && (was == nil || was.orderDoubt() != doubt) {
 		t.res.Log.Warn("events may be published out of order", "table", o.Described.Name, "reason", doubt, "hint", "tidegate doctor prints the change that makes the order exact")
 	}
 
@@ -229,4 +231,10 @@ func (t *table) admit(o *opening, known *batchRecords) {
 	t.floor.reset()
 	t.opened.Store(o)
 	t.adopt(known)
+}
+
+// orderDoubt returns why the order of the outbox's rows may be inexact, or "".
+func (o *opening) orderDoubt() string {
+	order, _ := o.Described.Order() // no error, because examine refuses a table without an order
+	return order.Doubt()
 }

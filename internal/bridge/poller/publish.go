@@ -12,6 +12,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -139,11 +140,21 @@ func (s *sender) sendRows(ctx context.Context, b *batch) error {
 func (s *sender) prepare(ctx context.Context, b *batch, from int) (int, error) {
 	began := time.Now()
 	n, _ := instance.ChunkSize(b.items[from:])
-	n, err := s.preparer.Prepare(ctx, b.items[from:from+n])
+	n, err := s.build(ctx, b.items[from:from+n])
 	if took := time.Since(began); err == nil && took > pingEvery {
 		s.sendUntil = s.sendUntil.Add(took)
 		s.res.Health.Beat()
 		err = b.timeLimit.extend(ctx, s.db.confirmLocks)
+	}
+	return n, err
+}
+
+// build makes the messages of the first items, and returns their number. If PostgreSQL refuses the look-up of their geometries, as when the
+// feature table is missing, the error concerns only their outbox.
+func (s *sender) build(ctx context.Context, items []inflight.Item) (int, error) {
+	n, err := s.preparer.Prepare(ctx, items)
+	if errorpolicy.IsCoded(err) && slices.Contains([]int{exitcode.Drift, exitcode.Postgres}, exitcode.Code(err)) {
+		return n, outboxError{error: err}
 	}
 	return n, err
 }
@@ -264,7 +275,7 @@ func (s *sender) publishLate(ctx context.Context, items []inflight.Item, stream 
 	s.preparer.SetTail(stream, tail)
 	clear(s.waiting)
 	for began := time.Now(); len(items) > 0 && time.Since(began) < sendTime; {
-		n, err := s.preparer.Prepare(ctx, items)
+		n, err := s.build(ctx, items)
 		if err != nil {
 			return err
 		}

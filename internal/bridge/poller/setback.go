@@ -3,6 +3,7 @@ package poller
 import (
 	"errors"
 	"log/slog"
+	"maps"
 	"strings"
 	"sync"
 	"time"
@@ -35,7 +36,7 @@ type setback struct {
 	failed bool
 	// reopens is set if the table must be described and checked again before its next batch.
 	reopens bool
-	// final is set if the outbox stays stopped for the rest of this session.
+	// final is set if the outbox stays stopped until the process ends: see contain.
 	final bool
 }
 
@@ -59,6 +60,15 @@ func (s *setbacks) of(t *table) (_ setback, has bool) {
 func (s *setbacks) has(t *table) bool {
 	_, has := s.of(t)
 	return has
+}
+
+// finals returns the setbacks that are final, by the names of their tables.
+func (s *setbacks) finals() map[string]setback {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	all := maps.Clone(s.byTable)
+	maps.DeleteFunc(all, func(_ string, b setback) bool { return !b.final })
+	return all
 }
 
 // countFailed returns how many outboxes have failed. Those that are only locked, or were altered, do not count.
@@ -94,12 +104,15 @@ func (s *setbacks) lock(name string, seen, tried bool) {
 	showLock(s.health, name, b.why)
 }
 
-// fail sets an outbox back because of an error, and reports that to the log and to health. With final, it is not tried again in this
-// session. Otherwise the first try follows at once, because after most migrations the table only has to be described again. Later
+// fail sets an outbox back because of an error, and reports that to the log and to health. With final, this process does not try it
+// again. Otherwise the first try follows at once, because after most migrations the table only has to be described again. Later
 // tries wait longer and longer.
 func (s *setbacks) fail(name string, err error, final bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.byTable[name].final { // the first reason is the one that asks for a restart
+		return
+	}
 	hint := fitness.Hint(err)
 	if final {
 		hint = strings.TrimSuffix(hint, ";") + "; then restart the bridge"
@@ -119,7 +132,7 @@ func (s *setbacks) fail(name string, err error, final bool) {
 	b.locked, b.lockSeen = false, false
 	b.failed = !hasChanged
 	b.reopens = true
-	b.final = b.final || final
+	b.final = final
 	s.byTable[name] = b
 	showLock(s.health, name, "")
 	s.health.Degrade(health.ProblemOutbox+" "+name, why)
@@ -130,7 +143,7 @@ func (s *setbacks) fail(name string, err error, final bool) {
 func (s *setbacks) end(name string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.byTable[name].final { // another worker has met a final error while this try ran
+	if s.byTable[name].final { // it is from an earlier session, or another worker has met a final error while this try ran
 		return
 	}
 	if s.byTable[name].reopens {

@@ -3,6 +3,7 @@ package poller
 import (
 	"context"
 	"errors"
+	"maps"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -31,6 +32,8 @@ type Starter struct {
 	// hasPolled is set once a session of this process has opened its outboxes. Before that, a faulty outbox suggests a wrong
 	// configuration, and fails the start. After that, it stops only that outbox.
 	hasPolled bool
+	// stopped holds the final setbacks of earlier sessions. Each new session begins with them.
+	stopped map[string]setback
 	// searchWasCut is set if a session has ended while searchRollback was running. The search may have held the role's last connection, so
 	// the next session goes without it.
 	searchWasCut bool
@@ -103,10 +106,12 @@ func (s *Starter) runPoller(ctx context.Context, cp *publish.Checkpoint, found s
 
 	s.stopStandIn() // first close the stand-in's connection, which may be the last that the role is allowed
 	session := newSession(s.res, &s.streams, s.presence)
+	maps.Copy(session.setbacks.byTable, s.stopped)
 	// A strict start fails if an outbox is faulty, instead of going on without it. The first start of a source is always
 	// strict, because only it can tell who has marked the rows of each outbox.
 	strict := !s.hasPolled || found.neverPolled
 	err := session.run(ctx, s.res, found, strict)
+	s.stopped = session.setbacks.finals()
 	s.hasPolled = s.hasPolled || s.res.HasRun.Load()
 	return err
 }

@@ -44,6 +44,8 @@ type stepped struct {
 	metrics *metrics.Metrics
 	// rows counts the inserted rows. The number of a row is its id and its event type.
 	rows int
+	// settings holds further keys for the configuration of its instances.
+	settings string
 }
 
 func newStepped(t *testing.T) *stepped {
@@ -102,7 +104,7 @@ func (s *stepped) pending() (ids []string) {
 func (s *stepped) resources(mapping string) *instance.Resources {
 	s.Helper()
 	text := fmt.Sprintf(`{source: {name: app, kind: poll}, postgres: {url: %q}, nats: {url: %q}, publish: {ack_timeout: 25s},
-  streams: [{name: OUTBOX}], outboxes: [{table: public.outbox, stream: OUTBOX, %s}]}`, s.url, s.conn.NATS().ConnectedUrl(), mapping)
+  streams: [{name: OUTBOX}], outboxes: [{table: public.outbox, stream: OUTBOX, %s}], %s}`, s.url, s.conn.NATS().ConnectedUrl(), mapping, s.settings)
 	cfg, _, err := config.Load(config.Options{Text: text, Environ: []string{}})
 	s.must(err)
 	src, err := source.New(cfg, slog.New(slog.DiscardHandler))

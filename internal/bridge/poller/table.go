@@ -65,6 +65,8 @@ type table struct {
 	lastRows int
 	// refusedAt is when the stream last refused an atomic batch of this table. For singleFor after that, its messages are sent singly.
 	refusedAt time.Time
+	// refusesReturning is set once PostgreSQL has refused to return the rows that it marks, as it does if the table has a DO INSTEAD rule.
+	refusesReturning bool
 	// unkept holds the rows that are not published because their stream would drop them for lack of a consumer: see unkeptRow. The key is
 	// the hash of the aggregate.
 	unkept map[int64]unkeptRow

@@ -6,8 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/jackc/pgx/v5/pgconn"
-	"github.com/nats-io/nats.go/jetstream"
+	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/polled"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
@@ -83,16 +82,16 @@ func (t *table) changeTo(now outboxsql.Layout) error {
 // statement that marks the rows, where the error can be explained, and not the commit.
 const prepareFinish = outboxsql.UndoSettings + "; SET CONSTRAINTS ALL IMMEDIATE; SAVEPOINT finish"
 
-// finishRows runs the statement that marks or deletes rows. If the application has locked one of them, the statement times
-// out. finishRows then releases the row locks that it has taken, because the application may be waiting for those, and tries
-// again.
+// finishRows runs the statement that marks or deletes rows, and returns how many it has finished: see countFinished. If the application
+// has locked one of them, the statement times out. finishRows then releases the row locks that it has taken, because the application
+// may be waiting for those, and tries again.
 //
 // It keeps trying until ctx ends. The exception is when all workers would be waiting like this, and none would serve the
 // other outboxes. The last one then gives up, if mayGiveWay allows it.
-func (w *worker) finishRows(ctx context.Context, t *table, statement string, args ...any) (done pgconn.CommandTag, err error) {
+func (w *worker) finishRows(ctx context.Context, t *table, statement string, args ...any) (done int, err error) {
 	var locked error
 	for err == nil {
-		if done, err = w.db.Exec(ctx, statement, args...); !pgsession.IsLockTimeout(err) {
+		if done, err = t.countFinished(ctx, statement, args); !pgsession.IsLockTimeout(err) {
 			break
 		}
 		if locked == nil {
@@ -117,13 +116,43 @@ func (w *worker) finishRows(ctx context.Context, t *table, statement string, arg
 	return done, err
 }
 
+// countFinished runs a statement that marks or deletes rows, and returns how many are certainly finished. A row that a trigger has left
+// pending does not count. It returns 0 if a rule of the table keeps it from knowing.
+func (t *table) countFinished(ctx context.Context, statement string, args []any) (int, error) {
+	if t.described.Deletes {
+		done, err := t.db.Exec(ctx, statement, args...)
+		return int(done.RowsAffected()), err
+	}
+
+	if !t.refusesReturning {
+		var stays bool
+		marked := 0
+		rows, _ := t.db.Query(ctx, statement+t.sql.ReturningPending(), args...) // ForEachRow returns the error of the query too
+		_, err := pgx.ForEachRow(rows, []any{&stays}, func() error {
+			if !stays {
+				marked++
+			}
+			return nil
+		})
+		if !pgerr.Is(err, pgerr.FeatureNotSupported) {
+			return marked, err
+		}
+		if _, err := t.db.Exec(ctx, "ROLLBACK TO finish"); err != nil {
+			return 0, err
+		}
+	}
+	_, err := t.db.Exec(ctx, statement, args...)
+	t.refusesReturning = t.refusesReturning || err == nil
+	return 0, err
+}
+
 // mayGiveWay reports whether a worker may stop waiting for locked rows, and leave them unmarked although their messages are
 // stored. That helps only if there are other outboxes to serve.
 //
 // A later batch then reads these rows again, and must find their messages in the stream, or it would store them twice. So it
 // is not allowed if the stream removes consumed messages, or has a limit for each subject.
 func (w *worker) mayGiveWay(t *table) bool {
-	return len(w.tables) > 1 && t.Stream.Retention == jetstream.LimitsPolicy && t.Stream.MaxMsgsPerSubject <= 0
+	return len(w.tables) > 1 && !t.streamRemoves()
 }
 
 // adviseOnRefusal adds what helps if a constraint or a trigger of the application has refused a mark or a deletion. It first rolls back to the
@@ -138,5 +167,10 @@ func (t *table) adviseOnRefusal(ctx context.Context, refusal error) error {
 	if isRetried := errorpolicy.Fatal(refusal) == nil; isRetried {
 		return fmt.Errorf("%w; %s", err, advice)
 	}
-	return &exitcode.Error{Code: exitcode.Postgres, Err: err, Hint: advice}
+	return refusedMark(err, advice)
+}
+
+// refusedMark returns the error for stored rows that the application keeps from being marked or deleted.
+func refusedMark(err error, advice string) error {
+	return outboxError{error: &exitcode.Error{Code: exitcode.Postgres, Err: err, Hint: advice}, refusedMark: true}
 }

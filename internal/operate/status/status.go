@@ -176,9 +176,9 @@ type Polled struct {
 	Summary
 	Bridge         *slotmonitor.Bridge  `json:"bridge"` // null if no bridge answers
 	BridgeUnknown  string               `json:"bridge_unknown,omitempty"`
-	Backlog        *slotmonitor.Backlog `json:"backlog"` // null if the tables cannot be read. It leaves out those that are locked
+	Backlog        *slotmonitor.Backlog `json:"backlog"` // null if the tables cannot be read. It leaves out those that are locked or faulty
 	BacklogUnknown string               `json:"backlog_unknown,omitempty"`
-	Err            error                `json:"-"` // the error behind BacklogUnknown, unless that names only locks
+	Err            error                `json:"-"` // the error behind BacklogUnknown, unless that names only single outboxes
 }
 
 // ReadPolled returns the status of a source without a slot.
@@ -231,28 +231,34 @@ func (p *Polled) readBacklog(ctx context.Context, src *source.Source, reported *
 	p.Backlog = &backlog
 }
 
-// countUnlocked counts the rows of the outboxes that can be read, and names the others in BacklogUnknown. counted is false if all are locked.
+// countUnlocked counts the rows of the outboxes that can be read, and names the others in BacklogUnknown. counted is false if none can be read.
 func (p *Polled) countUnlocked(ctx context.Context, src *source.Source) (backlog slotmonitor.Backlog, counted bool, err error) {
-	var locks []string
+	var leftOut []string
 	unlocked := *src
 	unlocked.Outboxes = nil
 	for _, o := range src.Outboxes {
 		if lock, locked := p.Facts.Locks.OnReads(o.Table.Name); locked {
-			locks = append(locks, lock.Text)
+			leftOut = append(leftOut, lock.Text)
 		} else {
 			unlocked.Outboxes = append(unlocked.Outboxes, o)
 		}
 	}
 
-	p.BacklogUnknown = strings.Join(locks, "; ")
+	p.BacklogUnknown = strings.Join(leftOut, "; ")
 	if len(unlocked.Outboxes) == 0 {
 		return backlog, false, nil
 	}
-	backlog, err = polled.Unpublished(ctx, &unlocked)
-	if len(locks) > 0 {
-		backlog.Why = cmp.Or(backlog.Why, locks[0])
+	backlog, p.Facts.Unread, err = polled.Unpublished(ctx, &unlocked)
+	for _, o := range unlocked.Outboxes {
+		if failure := p.Facts.Unread[o.Table.Name]; failure != nil {
+			leftOut = append(leftOut, failure.Error())
+		}
 	}
-	return backlog, true, err
+	if len(leftOut) > 0 {
+		p.BacklogUnknown = strings.Join(leftOut, "; ")
+		backlog.Why = cmp.Or(backlog.Why, leftOut[0])
+	}
+	return backlog, len(leftOut) < len(src.Outboxes), err
 }
 
 func (p *Polled) readLocksAgain(ctx context.Context, src *source.Source) {
