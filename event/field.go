@@ -18,7 +18,7 @@ type Field struct {
 	Before, After string
 	// Default replaces NULL and a missing value.
 	Default *string
-	// Columns become the members of a JSON object.
+	// Columns become the members of a JSON object. As the aggregate id they become a PostgreSQL array, such as {acme,1}.
 	Columns []string
 	// Decode is "base64" if the text encodes the value, "none" if a string at Path keeps its quotes and escapes, else "".
 	// Only the payload can have it. Default is taken as it is.
@@ -39,6 +39,14 @@ type HeaderField struct {
 
 // IsColumn reports whether the value is that of Column, unchanged.
 func (f Field) IsColumn() bool { return f.Column != "" && !f.converts() }
+
+// Reads returns the columns that the value is made of. Callers must not change them.
+func (f Field) Reads() []string {
+	if f.Column != "" {
+		return []string{f.Column}
+	}
+	return f.Columns
+}
 
 func (f Field) converts() bool {
 	return f.Path != "" || f.Before != "" || f.After != "" || f.Default != nil || f.Decode != ""

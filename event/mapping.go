@@ -159,10 +159,6 @@ func (b *Binding) bindReader(r *reader, refuses func(uint32) string) error {
 		return &SchemaError{Table: b.table.Name, Reason: r.key + " has decode, which only columns.payload can have"}
 	}
 
-	names := r.Columns
-	if r.Column != "" {
-		names = []string{r.Column}
-	}
 	if r.Default != nil {
 		r.fallback = []byte(*r.Default)
 	} else if r.Value != "" {
@@ -171,13 +167,16 @@ func (b *Binding) bindReader(r *reader, refuses func(uint32) string) error {
 	if r.Path != "" {
 		refuses = notJSONText
 	}
+	if len(r.Columns) > 0 && r.part != partAggregateID { // a JSON object takes every type
+		refuses = nil
+	}
 
-	for _, name := range names {
+	for _, name := range r.Reads() {
 		n, err := b.addInput(name, r.key)
 		if err != nil {
 			return err
 		}
-		if oid := b.inputs[n].TypeOID; r.Column != "" && refuses != nil && refuses(oid) != "" {
+		if oid := b.inputs[n].TypeOID; refuses != nil && refuses(oid) != "" {
 			return &SchemaError{Table: b.table.Name, Column: name, Reason: refuses(oid) + " in " + r.key}
 		}
 		r.inputs = append(r.inputs, n)

@@ -135,6 +135,8 @@ func (b *Binding) read(ev *Event, r *reader, member []byte) (value []byte, why s
 	switch {
 	case r.broken:
 		return nil, r.key + " does not fit the table"
+	case len(r.Columns) > 0 && r.part == partAggregateID:
+		return r.composite(ev)
 	case len(r.Columns) > 0:
 		return b.object(ev, r), ""
 	case r.Column == "":

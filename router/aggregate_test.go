@@ -28,3 +28,26 @@ func TestAggregateSubjectsNameAllThatIsKnown(t *testing.T) {
 		}
 	}
 }
+
+func TestAggregateSubjectsNameTheColumnsOfTheID(t *testing.T) {
+	for _, tt := range []struct {
+		template, id, want string
+		own                bool
+	}{
+		{"o.{aggregate_id}", "{acme,1}", "o.{acme,1}", true},
+		{"o.{column:tenant}.{column:job}", `{"a,\"}",1}`, `o.a,"}.1`, true},
+		{"o.{column:tenant}.{column:job}", `{NULL,"NULL"}`, "o.%.NULL", true},
+		{"o.{column:tenant}.{column:other}", "{acme,1}", "o.acme.*", false},
+		{"o.{column:job}", "{acme,1}", "o.1", false},
+	} {
+		fields := map[string]event.Field{"aggregate_id": {Columns: []string{"tenant", "job"}}}
+		table := &event.Table{Name: "public.outbox", Kind: event.KindEvent, Fields: fields, Carried: Columns(tt.template)}
+		r, err := New(Config{Source: "app", Table: table, Subject: tt.template})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got, own := r.AggregateSubjects("order", tt.id); got != tt.want || own != tt.own {
+			t.Errorf("%s: got %s, %t; want %s, %t", tt.template, got, own, tt.want, tt.own)
+		}
+	}
+}

@@ -143,21 +143,32 @@ func (r *Route) Subjects() string { return r.filter }
 // AggregateSubjects returns the wildcard subject that covers the subjects of one aggregate's events, such as "outbox.order.1001". own is
 // false if it does not name the aggregate's id, so that it covers the events of other aggregates too.
 func (r *Route) AggregateSubjects(typ, id string) (subject string, own bool) {
-	subject = r.filterOf(typ, id, hash([]byte(id)))
-	return subject, subject != r.filterOf(typ, id+"x", hash([]byte(id))) // a wildcard may have replaced the id's token
+	// A wildcard may have replaced the id's token, so only another id shows whether it counts.
+	differ := func(a, b string) bool { return r.filterOf(typ, a, 0) != r.filterOf(typ, b, 0) }
+	own = true
+	for at := range max(len(r.idColumns()), 1) {
+		before := "{" + strings.Repeat("x,", at)
+		own = own && differ(before+"a}", before+"b}")
+	}
+	return r.filterOf(typ, id, hash([]byte(id))), own
 }
+
+// idColumns returns the columns of the aggregate id, if it has several.
+func (r *Route) idColumns() []string { return r.config.Table.Fields["aggregate_id"].Columns }
 
 // filterOf returns the wildcard subject of the template with an aggregate's type, id and hash filled in.
 func (r *Route) filterOf(typ, id string, idHash uint64) string {
 	elements := make([]element, len(r.subject))
 	for i := range r.subject {
 		e := &r.subject[i]
-		switch e.token {
-		case aggregateType:
+		switch at := slices.Index(r.idColumns(), e.text); {
+		case e.token == aggregateType:
 			elements[i].text = string(e.appendValue(nil, []byte(typ)))
-		case aggregateID:
+		case e.token == aggregateID:
 			elements[i].text = string(e.appendValue(nil, []byte(id)))
-		case partition:
+		case e.token == column && at >= 0 && !e.orType:
+			elements[i].text = string(e.appendValue(nil, elementOf([]byte(id), at)))
+		case e.token == partition:
 			elements[i].text = strconv.FormatUint(idHash%e.modulo, 10)
 		default:
 			elements[i] = element{token: e.token, text: e.text, dots: e.dots}

@@ -157,7 +157,7 @@ var private = map[string][]string{
 		"internal/text/wildcard", "internal/process/natspull", "internal/process/rawio",
 	},
 	"outbox": {"internal/pg/pgquote", "internal/geometry"},
-	"event":  {"internal/text/jsonpath", "internal/text/wildcard", "github.com/jackc/pgx/v5/pgtype"},
+	"event":  {"internal/text/jsonpath", "internal/text/pgarray", "internal/text/wildcard", "github.com/jackc/pgx/v5/pgtype"},
 	"router": {"internal/geometry"},
 	"area":   {"internal/geometry"},
 

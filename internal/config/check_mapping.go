@@ -69,6 +69,7 @@ func (l *loader) checkPublished(path string, o Outbox) {
 
 	c := cmp.Or(event.Columns(o.Columns), event.DefaultColumns(o.EventKind()))
 	identity := []string{c.ID, c.CreatedAt, c.AggregateType, c.AggregateID, c.EventType, c.Payload}
+	identity = append(identity, o.fields["aggregate_id"].Columns...)
 	for key, name := range map[string]string{"column": p.Column, "at": p.At} {
 		if name == "" {
 			continue

@@ -141,7 +141,7 @@ func choiceSchema(k Key) schema {
 func fieldSchema() schema {
 	meanings := map[string]string{
 		"column":  "The column to read.",
-		"columns": "The columns of which a JSON object is made.",
+		"columns": "The columns of which a JSON object is made, or an aggregate id such as `{acme,1}`.",
 		"value":   "A constant text.",
 		"path":    "A member of the JSON in the column, such as `order.id`.",
 		"before":  "Take the text before the first such separator.",

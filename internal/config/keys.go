@@ -132,7 +132,9 @@ func Keys() []Key {
 			"The row's id. Without `columns`, Debezium's column names are recognised too. With `columns`, a key that is not given has its default " +
 			"name, such as `event_type`. A column that is named must exist; `\"\"` unmaps an optional one."},
 		{Path: "outboxes[].columns.aggregate_type", Kind: "event", Doc: "Kind event: the type of the aggregate. Unmapped: the table's name."},
-		{Path: "outboxes[].columns.aggregate_id", Kind: "event", Doc: "Kind event: rows of one aggregate are published in order. Unmapped: `all`."},
+		{Path: "outboxes[].columns.aggregate_id", Kind: "event", Doc: "" +
+			"Kind event: rows of one aggregate are published in order. Unmapped: `all`. In an outbox that tenants share, " +
+			"`{columns: [tenant, aggregate_id]}` gives each tenant its own aggregates. The id is then written like a PostgreSQL array: `{acme,1}`."},
 		{Path: "outboxes[].columns.event_type", Doc: "The type of the event. Unmapped: `event`."},
 		{Path: "outboxes[].columns.payload", Kind: "event", Doc: "" +
 			"Kind event: the body of the message. `decode: base64` decodes the text, as in `{column: envelope, path: body, decode: base64}`. " +

@@ -172,8 +172,10 @@ func (l *loader) setFields(o *Outbox, path string) {
 			l.problem(child, "is not for kind "+o.Kind, "remove it")
 		case key.isWholeColumn():
 			l.problem(child, "must be a whole column", "write the column's name")
-		case f.Columns != nil && name != "payload" && name != "headers":
-			l.problem(child, "has columns, which only payload and headers can have", fieldForm)
+		case f.Columns != nil && name != "payload" && name != "headers" && name != "aggregate_id":
+			l.problem(child, "has columns, which only aggregate_id, payload and headers can have", fieldForm)
+		case len(f.Columns) == 1 && name == "aggregate_id":
+			l.problem(child, "has only one name in columns", "write the column's name, or several like {columns: [tenant, aggregate_id]}")
 		case o.fields == nil:
 			o.fields = map[string]event.Field{name: f}
 		default:

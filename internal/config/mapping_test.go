@@ -69,6 +69,7 @@ func TestWrongMappingNamesItsLine(t *testing.T) {
 		"columns: {payload: {column: a, path: a..b}}": "has a path that cannot be read",
 		"columns: {payload: {column: a, default: }}":  "has an empty default",
 		"columns: {event_type: {columns: [a]}}":       "has columns",
+		"columns: {aggregate_id: {columns: [a]}}":     "has only one name in columns",
 		"headers: {Nats-Rollup: a}":                   "is reserved",
 		"headers: {a b: a}":                           "is not a valid header name",
 		"headers: meta":                               "is not a group",

@@ -36,7 +36,7 @@ type Access struct {
 	Reads, Writes, RowSecurity, Indexed bool
 	// FindsPending means that another index leads to the unpublished rows, although not in their order.
 	FindsPending bool
-	// Unhashable names the column of the aggregate's id if no index can have its hash. The statements then create an index without it, and
+	// Unhashable names a column of the aggregate's id if no index can have its hash. The statements then create an index without it, and
 	// there are none if that exists. Indexed stays false.
 	Unhashable string
 	// CreateIndex holds the statements that create the index.
@@ -90,8 +90,13 @@ func readAccess(ctx context.Context, q Querier, t *Table, id event.Field, order,
    FROM pg_attribute a WHERE a.attrelid = c.oid AND NOT a.attisdropped AND has_column_privilege(c.oid, a.attnum, 'UPDATE'))`
 	}
 	index := pendingIndexOf(t.Spec)
+	const first = "($3::text[])[1]"
+	hashed := hashes(first, Literal(ifNull(id)))
+	if len(id.Columns) > 0 {
+		hashed = hashesAll(id.Columns)
+	}
 	indexed := func(oid string) string {
-		return index.existsOn(oid, "nullif($3::text, '')", Literal(ifNull(id)), "$4::text", "ARRAY["+List(unfit, Literal)+"]::text[]")
+		return index.existsOn(oid, first, hashed, "$4::text", "ARRAY["+List(unfit, Literal)+"]::text[]")
 	}
 	var (
 		partitioned, nameTaken bool
@@ -105,8 +110,8 @@ func readAccess(ctx context.Context, q Querier, t *Table, id event.Field, order,
    WHERE NOT `+indexed("child.oid")+`), c.relkind = 'p', EXISTS (SELECT FROM pg_class x WHERE x.relnamespace = n.oid AND x.relname = $5),
  ARRAY(SELECT (pg_identify_object('pg_class'::regclass, l.relid, 0)).identity FROM pg_partition_tree(c.oid) l
    WHERE l.level > 0 AND pg_relation_size(l.relid) > `+smallBytes+` AND NOT `+indexed("l.relid")+`), ARRAY(`+index.conditionsOf("c.oid")+`),
- coalesce((SELECT attname::text FROM pg_attribute JOIN pg_type y ON y.oid = atttypid WHERE attrelid = c.oid AND attname = $3::text AND `+hasUnstableText+`), '')
- FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE n.nspname = $1 AND c.relname = $2`, schema, name, id.Column, order[0], index.name()).
+ coalesce((SELECT min(attname::text) FROM pg_attribute JOIN pg_type y ON y.oid = atttypid WHERE attrelid = c.oid AND attname = ANY ($3::text[]) AND `+hasUnstableText+`), '')
+ FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE n.nspname = $1 AND c.relname = $2`, schema, name, id.Reads(), order[0], index.name()).
 		Scan(&a.Role, &a.Reads, &a.Writes, &a.RowSecurity, &a.Indexed, &children, &partitioned, &nameTaken, &large, &conditions, &a.Unhashable)
 	if err != nil {
 		return a, nil, fmt.Errorf("read privileges on %s: %w", t.Name, err)
@@ -118,7 +123,7 @@ func readAccess(ctx context.Context, q Querier, t *Table, id event.Field, order,
 	a.AddIndex = slices.Clone(a.CreateIndex)
 	if !a.Indexed || len(children) == 0 {
 		a.CreateIndex = append(a.CreateIndex, index.create(keys, !partitioned, !nameTaken))
-		if !nameTaken && (id.Column != "" || t.MarkColumn() != "") {
+		if !nameTaken && (len(id.Reads()) > 0 || t.MarkColumn() != "") {
 			a.CommentIndex = "COMMENT ON INDEX " + ident(schema) + "." + ident(index.name()) + " IS " + Literal(indexComment)
 		}
 		add := index.create(keys, !partitioned, false)

@@ -30,7 +30,10 @@ func (t *Table) Aggregate() Aggregate {
 // inSQL reports whether SQL knows both the type and the id.
 func (a Aggregate) inSQL() bool { return whole(a.typ) && whole(a.id) }
 
-// whole reports whether a field is a whole column or a constant, so that SQL knows its value.
+// columns returns the columns that the type and the id are read from.
+func (a Aggregate) columns() []string { return slices.Concat(a.typ.Reads(), a.id.Reads()) }
+
+// whole reports whether a field is made of whole columns or is a constant, so that SQL knows its value.
 func whole(f event.Field) bool { return f.Path == "" && f.Before == "" && f.After == "" }
 
 // ifNull returns the text that stands for NULL in a hash.
@@ -41,7 +44,7 @@ func ifNull(f event.Field) string {
 	return ""
 }
 
-// partitionField returns the aggregate's id if it is a whole column, else a field without a column.
+// partitionField returns the aggregate's id if it is made of whole columns, else a field without a column.
 func (a Aggregate) partitionField() event.Field {
 	if a.inSQL() { // otherwise the rows are read in one scan
 		return a.id
@@ -50,15 +53,35 @@ func (a Aggregate) partitionField() event.Field {
 }
 
 // Partitioned reports whether rows are spread over the Partitions. Otherwise all are in partition 0.
-func (a Aggregate) Partitioned() bool { return a.partitionField().Column != "" }
+func (a Aggregate) Partitioned() bool { return len(a.partitionField().Reads()) > 0 }
 
 // Partition returns the expression for a row's partition. All rows of an aggregate have the same.
 func (a Aggregate) Partition() string {
 	if !a.Partitioned() {
 		return "0"
 	}
-	id := a.partitionField()
-	return partition(hash(Column(id.Column), Literal(ifNull(id))))
+	return partitionOf(a.partitionField(), Column)
+}
+
+// partitionOf returns the expression for the partition of an aggregate id, which an index can have. column turns a name into SQL.
+func partitionOf(id event.Field, column func(string) string) string {
+	if id.Column != "" {
+		return partition(hash(column(id.Column), Literal(ifNull(id))))
+	}
+	// No index can have the text of an array, so the hash of each column is the seed of the one before it.
+	sql := "0"
+	for _, name := range slices.Backward(id.Columns) {
+		sql = "hashtextextended(" + column(name) + `::text COLLATE "C", ` + sql + ")"
+	}
+	return partition("coalesce(" + sql + ", 0)")
+}
+
+// composite returns the expression for an aggregate id of several columns, as event.Binding.Fill writes it. Unlike a cast, concat
+// gives the text that the server sends, also for a boolean or a padded text.
+func composite(columns []string) string {
+	return "ARRAY[" + List(columns, func(name string) string {
+		return "CASE WHEN num_nonnulls(" + Column(name) + ") = 1 THEN concat(" + Column(name) + `) COLLATE "C" END`
+	}) + "]::text"
 }
 
 // IDHash returns the expression for a hash of a row's id.
@@ -72,6 +95,9 @@ func (a Aggregate) Hash(own string) (sql string, ok bool) {
 	}
 	typ, id := a.typ, a.id
 	sql = hash(Column(id.Column), Literal(ifNull(id)))
+	if len(id.Columns) > 0 {
+		sql = hash(composite(id.Columns), "''")
+	}
 	if typ.Column != "" {
 		sql = "hashtextextended(coalesce(" + Column(typ.Column) + "::text, " + Literal(ifNull(typ)) + "), " + sql + ")"
 	}
@@ -96,7 +122,7 @@ func hash(column, null string) string {
 // column is left out, because that column may be the payload.
 func (t *Table) Identity(parts bool) string {
 	if a := t.Aggregate(); parts || a.inSQL() {
-		return t.keyAnd(a.typ.Column, a.id.Column)
+		return t.keyAnd(a.columns()...)
 	}
 	return t.keyAnd()
 }
@@ -157,6 +183,8 @@ func (a Aggregate) hasValue(f event.Field, value, cast string) string {
 	switch {
 	case !whole(f):
 		return "true"
+	case len(f.Columns) > 0:
+		return composite(f.Columns) + " = " + Literal(value)
 	case f.Column == "":
 		return strconv.FormatBool(f.Value == value)
 	case f.Default != nil && *f.Default == value:

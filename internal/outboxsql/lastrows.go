@@ -19,8 +19,7 @@ func LastRows(ctx context.Context, tx pgx.Tx, t *Table, condition string, limit 
 		last := "SELECT t.ctid" + t.From() + " WHERE " + condition + " ORDER BY " + t.order.lastFirst() + " LIMIT " + strconv.Itoa(limit)
 		condition = And(condition, "t.ctid = ANY(ARRAY("+last+"))")
 	}
-	a := t.Aggregate()
-	values := t.keyAnd(a.typ.Column, a.id.Column, t.Binding.Field("event_type").Column)
+	values := t.keyAnd(append(t.Aggregate().columns(), t.Binding.Field("event_type").Column)...)
 	sql := "SELECT " + t.stateColumns() + ", " + values + t.From() + " WHERE " + condition + " ORDER BY " + t.order.SQL()
 	err := t.Rows(ctx, tx, sql, nil, 4, func(row decoder.Tuple, omitted Omitted) error {
 		each(Row{t.Binding, row[4:], IsTrue(row[0]), IsTrue(row[1]), IsTrue(row[2]), string(row[3].Data), omitted})

@@ -142,7 +142,7 @@ func (p *Polling) Mapping() string {
 
 	a := t.Aggregate()
 	for key, f := range map[string]event.Field{"aggregate_type": a.typ, "aggregate_id": a.id} {
-		add(key, f.Column)
+		add(key, f.Reads()...)
 		add(key+".value", f.Value)
 		add(key+".path", f.Path)
 		add(key+".before", f.Before)

@@ -2,6 +2,7 @@ package outboxsql
 
 import (
 	"cmp"
+	"strconv"
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/event"
@@ -60,8 +61,8 @@ func (x pendingIndex) name() string {
 
 // keys returns what follows the table in CREATE INDEX.
 func (x pendingIndex) keys(id event.Field, order string, mark markKind) string {
-	if id.Column != "" {
-		order = "(" + partition(hash(ident(id.Column), Literal(ifNull(id)))) + "), " + order
+	if len(id.Reads()) > 0 {
+		order = "(" + partitionOf(id, ident) + "), " + order
 	}
 	return " (" + order + ")" + x.where(mark)
 }
@@ -82,10 +83,10 @@ func (x pendingIndex) pendingSQL(mark markKind) string {
 	return x.published.isPending(column, mark == booleanMark)
 }
 
-// existsOn returns the condition that a table has the index. Its arguments are SQL: the table's OID, the name of the column that gives
-// the partition or NULL, the text for NULL in that column, the name of the first order column, and an array of unfitConditions.
+// existsOn returns the condition that a table has the index. Its arguments are SQL: the table's OID, a value that is NULL unless the
+// index begins with the partition, the result of hashes or hashesAll, the name of the first order column, and an array of unfitConditions.
 // The options 0 and 3 are ASC and DESC with their usual order of NULL.
-func (x pendingIndex) existsOn(table, id, null, order, unfit string) string {
+func (x pendingIndex) existsOn(table, id, hashed, order, unfit string) string {
 	rows := "i.indpred IS NULL"
 	if mark := x.column; mark != "" {
 		const condition = "pg_get_expr(i.indpred, i.indrelid)"
@@ -94,10 +95,26 @@ func (x pendingIndex) existsOn(table, id, null, order, unfit string) string {
 	return "EXISTS (SELECT FROM " + validIndexesOf(table) + ` i,
       pg_get_indexdef(i.indexrelid, 1, false) AS def, num_nonnulls(` + id + `) AS k
       WHERE ` + rows + `
-      AND (k = 0 OR def LIKE '%hashtextextended(COALESCE(%' AND position(quote_ident(` + id + `) IN def) > 0
-        AND position('''' || replace(` + null + `, '''', '''''') || '''::text' IN def) > 0)
+      AND (k = 0 OR ` + hashed + `)
       AND pg_index_column_has_property(i.indexrelid, 1, 'orderable') AND i.indoption[0] IN (0, 3) AND i.indoption[k] = i.indoption[0]
       AND pg_get_indexdef(i.indexrelid, k + 1, false) = quote_ident(` + order + `) AND i.indcollation[k] IN (0, '"C"'::regcollation))`
+}
+
+// hashes returns the condition that def, the first key of an index, is the partition of an aggregate id of one column. Its arguments
+// are SQL: the column's name, and the text for NULL in it.
+func hashes(id, null string) string {
+	return `def LIKE '%hashtextextended(COALESCE(%' AND position(quote_ident(` + id + `) IN def) > 0
+        AND position('''' || replace(` + null + `, '''', '''''') || '''::text' IN def) > 0`
+}
+
+// hashesAll is hashes for several columns, which are given by their names. The key must have just these, in their order.
+func hashesAll(columns []string) string {
+	call := func(n int) string { return "split_part(def, 'hashtextextended(', " + strconv.Itoa(n+2) + ")" }
+	terms := []string{"def LIKE '%COALESCE(hashtextextended(%'", call(len(columns)) + " = ''"}
+	for n, name := range columns {
+		terms = append(terms, "starts_with(ltrim("+call(n)+", '('), quote_ident("+Literal(name)+"))")
+	}
+	return And(terms...)
 }
 
 // IndexBlock returns a PL/pgSQL block that creates the index if it is missing, for a caller that cannot look at the table. A block
@@ -113,6 +130,12 @@ func (s Spec) IndexBlock() string {
 	ids, types, null := s.likelyAggregate()
 	if types != nil {
 		null = "coalesce(" + among("''::text", types...) + first + ", " + null + ")"
+	}
+	agg := among("CASE WHEN NOT "+hasUnstableText+" THEN c END", ids...) + first
+	hashed, key := hashes("agg", "nul"), "format('("+partition(hash("%I", "%L"))+"), ', agg, nul)"
+	if id := s.Fields["aggregate_id"]; len(id.Columns) > 0 && whole(s.Fields["aggregate_type"]) {
+		agg = among("min(c)", id.Columns...) + " WHERE NOT " + hasUnstableText + " HAVING count(*) = " + strconv.Itoa(len(id.Columns)) + ")"
+		hashed, key = hashesAll(id.Columns), Literal("("+partitionOf(id, ident)+"), ")
 	}
 	order := among("c", Seq, cmp.Or(s.Fields["id"].Column, s.Columns.ID, "id")) + " AND y.typcategory = 'N'" + first
 	keys := "quote_ident(ord)"
@@ -133,7 +156,7 @@ func (s Spec) IndexBlock() string {
 	schema, _, _ := strings.Cut(s.Name, ".")
 	return `DECLARE
   tbl regclass := ` + Literal(s.Quoted()) + `;
-  agg text := ` + among("CASE WHEN NOT "+hasUnstableText+" THEN c END", ids...) + first + `;
+  agg text := ` + agg + `;
   nul text := ` + null + `;
   ord text := ` + order + `;
   idx text := CASE WHEN to_regclass(` + Literal(ident(schema)+"."+ident(index.name())) + `) IS NULL THEN quote_ident(` + Literal(index.name()) + `) END;
@@ -151,7 +174,7 @@ BEGIN
       unfit := unfit || cond;
     END IF;
   END LOOP;
-  IF ` + index.existsOn("tbl", "agg", "nul", "ord", "unfit") + ` THEN
+  IF ` + index.existsOn("tbl", "agg", hashed, "ord", "unfit") + ` THEN
     RETURN;
   ELSIF ord IS NULL THEN
     RAISE WARNING 'index not created: no integer column orders the rows of %', tbl USING HINT = 'tidegate doctor prints the SQL that adds both';
@@ -160,7 +183,7 @@ BEGIN
   ELSE
     SET LOCAL lock_timeout = '2s';
     EXECUTE format('CREATE INDEX %s ON %s (%s%s)%s', idx, tbl,
-      CASE WHEN agg IS NOT NULL THEN format('(` + partition(hash("%I", "%L")) + `), ', agg, nul) END,
+      CASE WHEN agg IS NOT NULL THEN ` + key + ` END,
       ` + keys + `, pending);
     FOR created IN SELECT indexrelid FROM pg_index WHERE indrelid = tbl AND indexrelid <> ALL (others) AND (agg IS NOT NULL OR pending <> '') LOOP
       EXECUTE format('COMMENT ON INDEX %s IS %L', created, ` + Literal(indexComment) + `);

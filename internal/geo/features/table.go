@@ -4,11 +4,11 @@
 package features
 
 import (
-	"bytes"
 	"fmt"
 	"slices"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/text/pgarray"
 	"github.com/tidegate-cdc/tidegate/internal/text/stray"
 )
 
@@ -116,22 +116,7 @@ func AppendKey(dst []byte, row decoder.Tuple, key []int) []byte {
 		if n == 0 {
 			separator = '{'
 		}
-		dst = appendElement(append(dst, separator), row[i].Data)
+		dst = pgarray.AppendElement(append(dst, separator), row[i].Data)
 	}
 	return append(dst, '}')
-}
-
-// appendElement appends a text as an element of a PostgreSQL array.
-func appendElement(dst, text []byte) []byte {
-	if len(text) > 0 && !bytes.ContainsAny(text, "{},\"\\ \t\n\r\v\f") && !bytes.EqualFold(text, []byte("NULL")) {
-		return append(dst, text...)
-	}
-	dst = append(dst, '"')
-	for _, c := range text {
-		if c == '"' || c == '\\' {
-			dst = append(dst, '\\')
-		}
-		dst = append(dst, c)
-	}
-	return append(dst, '"')
 }

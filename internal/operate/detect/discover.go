@@ -40,6 +40,8 @@ type Find struct {
 	Published bool
 	// FormerSubject is the template that releases up to 0.6.0 gave the table, if it gets the default now and may not have then.
 	FormerSubject string
+	// Tenants is set if a column names the tenant of each row. Keys ignores it until SeparateTenants is called.
+	Tenants Tenants
 	// OfOtherSchema means that the table is an outbox, and was skipped only because of its schema.
 	OfOtherSchema bool
 	// Inherited means that other tables inherit from it. Only polling reads their rows as its own.

@@ -69,6 +69,7 @@ func (g *guess) mapMessage() {
 	checkCreatedUnit(&g.Find, g.sample, g.created)
 	g.columns()
 	g.subject()
+	g.findTenants()
 
 	contextHeaders(g.t, g.extra)
 	g.tryHeaders()

@@ -19,6 +19,7 @@ const (
 	sequenceNames      = "seq seqid seqno sequence sequenceid sequencenumber globalposition globalindex globalsequence position offset ordering id"
 	statusNames        = "status state statusname statusid publishstatus publicationstatus sendstatus syncstatus deliverystatus dispatchstatus processingstatus outboxstatus eventstatus messagestatus"
 	traceNames         = "traceparent tracingspancontext"
+	tenantNames        = "tenantid tenant tenantkey tenantname tenantschema"
 	contextNames       = "correlationid causationid conversationid tenantid tenant traceid requestid replyto tracestate baggage"
 	attemptNames       = "attempts attempt attemptcount timesattempted retries retrycount tries lasterror lockeduntil lockedat lockedby"
 	// otherNames are columns of inboxes, job queues, audit logs, mail and articles.

@@ -46,6 +46,7 @@ func tellApart(taken []*guess) {
 		schema, _, _ := strings.Cut(g.Table, ".")
 		g.extra["Outbox-Schema"], g.Keys["headers"] = field{Value: schema}, g.extra
 		g.note("Another schema has an outbox of this name, and both may use the same subjects. The header Outbox-Schema tells their events apart. " +
-			"If a consumer may read only one tenant, write the tenant into subject.")
+			"If a consumer may read only one tenant, write the tenant into subject. " +
+			"One outbox with a column tenant is simpler, because a new tenant then needs no entry.")
 	}
 }

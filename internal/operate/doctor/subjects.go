@@ -143,8 +143,10 @@ func columnsOf(template string, b *event.Binding) (columns []string, partitions 
 		// SQL does not look into JSON. A member has at most as many values as its column, but that says nothing about a type.
 		f := b.Field(key)
 		countable := f.Path == "" || key == "aggregate_id"
-		if f.Column != "" && countable && !slices.Contains(columns, f.Column) {
-			columns = append(columns, f.Column)
+		for _, column := range f.Reads() {
+			if countable && !slices.Contains(columns, column) {
+				columns = append(columns, column)
+			}
 		}
 	}
 

@@ -154,6 +154,26 @@ func TestSourceKind(t *testing.T) {
 	}, func(r *Result) (string, []string) { return r.Report.SourceKind, r.Report.Notes })
 }
 
+func TestOnlyANewSourceBeginsToSeparateTenants(t *testing.T) {
+	const subject = "outbox.{column:tenant}.{aggregate_type}.{column:aggregate_id}"
+	const separated, shared = "each tenant has its own aggregates", "its tenants share aggregates"
+	tenants := outbox(func(f *detect.Find) { f.Tenants = detect.Tenants{Column: "tenant", Subject: subject} })
+	stream := func(subject string) change { return func(in *input) { in.NATS.Subjects = []string{subject} } }
+
+	check(t, []rule{
+		{"a new source", given{tenants}, subject, separated},
+		{"the former file separates them", given{tenants, streamed, overwrites("wal", subject)}, subject, separated},
+		{"the stream shows that they are separated", given{tenants, streamed, stream("outbox.*.*.*")}, subject, separated},
+		{"the former file has the default", given{tenants, overwrites("wal", config.DefaultSubject)}, "", shared},
+		{"the stream has the default", given{tenants, stream("outbox.*.*")}, "", shared},
+		{"it is polled", given{tenants, polled}, "", shared},
+	}, func(r *Result) (string, []string) {
+		item := r.Draft.Outboxes[0]
+		chosen, _ := item.Nested["subject"].(string)
+		return chosen, item.Notes
+	})
+}
+
 func TestSubject(t *testing.T) {
 	const former, own = "outbox.{column:eventType...}", "outbox.{event_type}"
 	const kept = "keeps the subject that it had"

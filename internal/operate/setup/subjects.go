@@ -11,6 +11,7 @@ import (
 // The subjects that a stream gets for a template.
 const (
 	ofDefault  = "outbox.*.*"
+	ofTenants  = "outbox.*.*.*"
 	ofOneToken = "outbox.*"
 	ofAnyDepth = "outbox.>"
 )
@@ -20,11 +21,30 @@ func (d *decision) chooseSubjects() {
 	for i := range d.outboxes {
 		outbox := &d.outboxes[i]
 
+		if outbox.Tenants.Column != "" {
+			if d.separatesTenants(outbox) {
+				outbox.SeparateTenants()
+				continue
+			}
+			outbox.NameTenants()
+		}
 		if outbox.FormerSubject != "" {
 			outbox.KeepSubject(d.subjectOf(outbox))
 		}
 		outbox.NameDefaultSubject()
 	}
+}
+
+// separatesTenants reports whether the source of an outbox with Tenants is new, or has separated them before. The former file counts
+// first, then the stream's subjects, and then the database.
+func (d *decision) separatesTenants(outbox *detect.Find) bool {
+	switch taken := d.facts.NATS.Subjects; {
+	case d.facts.Former.Kind != "":
+		return d.facts.Former.Subjects[outbox.Table] == outbox.Tenants.Subject
+	case len(taken) > 0:
+		return slices.Contains(taken, ofTenants)
+	}
+	return !outbox.Published
 }
 
 // subjectOf returns the template with which an outbox may be published already, or else the default.
