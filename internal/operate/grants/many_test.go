@@ -3,6 +3,7 @@ package grants_test
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -43,5 +44,26 @@ func TestRefusedIndexNamesTheOwnersOfAllTables(t *testing.T) {
 	refusal, refused := errors.AsType[*pgconn.PgError](err)
 	if !refused || !strings.Contains(refusal.Message, "must be owner") || !strings.HasSuffix(refusal.Hint, "owners: first, second.") {
 		t.Errorf("the script ends with %#v", err)
+	}
+}
+
+func TestPlainStatementsOfSeveralOutboxesCanBeReviewed(t *testing.T) {
+	for kind, c := range map[string]struct {
+		lists    int
+		has, not []string
+	}{
+		"wal":  {2, []string{"should own each publication", "wal_level", "max_slot_wal_keep_size", "pg_hba.conf"}, nil},
+		"poll": {1, []string{"pg_hba.conf"}, []string{"publication", "wal_level"}},
+	} {
+		cfg := load(t, "source: {name: app, kind: "+kind+"}\noutboxes: [{table: a.outbox, subject: a}, {table: b.outbox, subject: b}]")
+		sql, err := grants.Plain(cfg, grants.SQLOptions{})
+		if err != nil || strings.Count(sql, "\n  \"a\".\"outbox\",\n  \"b\".\"outbox\"\n") != c.lists || !strings.Contains(sql, "\n  \"a\",\n  \"b\"\n") {
+			t.Errorf("%s: want one name a line: %v\n%s", kind, err, sql)
+		}
+		for _, word := range slices.Concat(c.has, c.not) {
+			if want := slices.Contains(c.has, word); strings.Contains(sql, word) != want {
+				t.Errorf("%s: %q is wanted: %t\n%s", kind, word, want, sql)
+			}
+		}
 	}
 }

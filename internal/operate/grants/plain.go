@@ -22,6 +22,7 @@ func Plain(c *config.Config, o SQLOptions) (string, error) {
 	body.roles()
 	body.grants()
 	body.publications()
+	body.server()
 	body.leftOut("tidegate doctor" + o.Flags)
 
 	head := comments(n.introduction()...)
@@ -66,6 +67,18 @@ func (p *plain) kind(comment string, statements ...string) {
 	for _, statement := range statements {
 		p.text.WriteString(pgquote.Printable(statement) + ";\n")
 	}
+}
+
+// listing returns a statement with each of its names on a line of its own, if there are several outboxes or several published tables.
+func (p *plain) listing(statement string, names []string, quote func(string) string) string {
+	if len(names) < 2 || len(p.outboxes) < 2 && len(p.tables) < 2 {
+		return statement
+	}
+	var lines []string
+	for _, name := range names {
+		lines = append(lines, "\n  "+quote(name))
+	}
+	return strings.Replace(statement, " "+each(names, quote)+" ", strings.Join(lines, ",")+"\n  ", 1)
 }
 
 // introduction says where and as which role the statements run, and what the script would check.
@@ -123,11 +136,14 @@ func (p *plain) roles() {
 }
 
 func (p *plain) grants() {
+	quoteSchema := func(name string) string { return pgquote.Ident(name) }
 	var roles, onSchemas, onTables []string
 	for _, h := range p.holders() {
 		roles = append(roles, h.role)
-		onSchemas = append(onSchemas, h.grants.onSchemas(h.role))
-		onTables = append(onTables, h.grants.onTables(h.role)...)
+		onSchemas = append(onSchemas, p.listing(h.grants.onSchemas(h.role), schemasOf(h.grants.names()), quoteSchema))
+		for _, group := range h.grants.alike() {
+			onTables = append(onTables, p.listing(group.onTables(h.role)[0], group.names(), pgquote.Table))
+		}
 	}
 	p.kind("Access to the database and the schemas.", slices.Insert(onSchemas, 0, grantConnect(p.database, roles...))...)
 
@@ -151,13 +167,31 @@ func (p *plain) grants() {
 func (p *plain) publications() {
 	switch {
 	case p.cfg.Polls():
+		return
 	case len(p.outboxes) == 0:
 		p.kind("The publication of outboxes. It is empty, but the slot needs it.", p.ofOutboxes.create)
 	default:
-		p.kind("Publish inserts only, so that the application's updates and deletes need no replica identity.", p.ofOutboxes.create)
+		p.kind("Publish inserts only, so that the application's updates and deletes need no replica identity.",
+			p.listing(p.ofOutboxes.create, p.ofOutboxes.tables, pgquote.Table))
 	}
 	if len(p.tables) > 0 {
 		p.kind("The publication of tables, still empty.", p.ofTables.create)
+	}
+	p.comment("The tables' owner should own each publication, to add tables later. If another role runs this, end with ALTER PUBLICATION <name> OWNER TO <owner>.")
+}
+
+// server names what the server needs besides the statements.
+func (p *plain) server() {
+	selfManaged := p.provider.name == "self"
+	switch {
+	case p.cfg.Polls():
+	case selfManaged:
+		p.comment("The server needs wal_level = logical, which takes a restart. Set max_slot_wal_keep_size too, or an inactive slot can fill the disk.")
+	default:
+		p.comment(p.provider.prepare...)
+	}
+	if selfManaged {
+		p.comment("pg_hba.conf must let the role in: hostssl " + copyable(p.database, "<database>") + " " + copyable(p.role, "<role>") + " <address of tidegate> scram-sha-256")
 	}
 }
 
