@@ -158,6 +158,11 @@ func tableChecks() []check {
 			checkTables,
 		},
 		{
+			"unlisted", "whether a table has the name or the columns of the outboxes, but is not listed, and shows no sign of another source", "if the application writes events there, they are never published",
+			[]need{{met: sql.met}},
+			checkUnlisted,
+		},
+		{
 			"columns", "whether the mapped columns exist, have suitable types, and can hold the values of `only` and `published`", "without them no row can be published (exit 7)",
 			[]need{sql, server},
 			checkColumns,
