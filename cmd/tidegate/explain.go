@@ -41,7 +41,7 @@ func newExplainCmd(s *settings) *cobra.Command {
 
 	s.addFlags(cmd)
 	timeout := cmd.Flags().Duration("timeout", time.Minute, "how long the search may take")
-	aggregate := cmd.Flags().String("aggregate", "", "list the events of this aggregate, as type/id")
+	aggregate := cmd.Flags().String("aggregate", "", "list the events of this aggregate, as type/id or schema.table:type/id")
 	full := cmd.Flags().Bool("full", false, "print the whole body, and all consumers; with --aggregate, search and list everything")
 	inboxes := addInboxURLs(cmd)
 	asJSON := addJSON(cmd)

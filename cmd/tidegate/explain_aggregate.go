@@ -15,9 +15,14 @@ import (
 )
 
 func printHistory(out *screen.Screen, h *explain.History, full bool, inboxes []string) {
-	printHistoryVerdict(out, h)
-	for i, e := range h.Events {
-		out.Facts(fmt.Sprintf("%d. %s", i+1, screen.Printable(cmp.Or(e.Type, "no event type"))), eventFacts(e, full))
+	for n, part := range h.ByOutbox() {
+		if n > 0 {
+			out.Break()
+		}
+		printHistoryVerdict(out, part)
+		for i, e := range part.Events {
+			out.Facts(fmt.Sprintf("%d. %s", i+1, screen.Printable(cmp.Or(e.Type, "no event type"))), eventFacts(e, full))
+		}
 	}
 	var facts screen.Facts
 	for _, part := range h.Searched {

@@ -108,20 +108,35 @@ func (p *parked) find(ref string) (*parking.Row, error) {
 type parkedFilter struct{ aggregate, table string }
 
 func (f *parkedFilter) addFlags(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&f.aggregate, "aggregate", "", "only rows of this aggregate, as type/id")
+	cmd.Flags().StringVar(&f.aggregate, "aggregate", "", "only rows of this aggregate, as type/id or schema.table:type/id")
 	cmd.Flags().StringVar(&f.table, "table", "", "only rows of this table, as schema.table")
 }
 
 // choose returns the rows that the filter selects and that are in one of the states.
 func (f *parkedFilter) choose(rows []*parking.Row, states ...string) (chosen []*parking.Row) {
 	for _, r := range rows {
-		ofAggregate := f.aggregate == "" || f.aggregate == r.AggregateType+"/"+r.AggregateID
+		name := r.AggregateType + "/" + r.AggregateID
+		ofAggregate := f.aggregate == "" || f.aggregate == name || f.aggregate == r.Table+":"+name
 		ofTable := f.table == "" || f.table == r.Table
 		if ofAggregate && ofTable && slices.Contains(states, string(r.State)) {
 			chosen = append(chosen, r)
 		}
 	}
 	return chosen
+}
+
+// checkAggregate refuses an aggregate whose chosen rows are of several tables.
+func (f *parkedFilter) checkAggregate(chosen []*parking.Row) error {
+	if f.aggregate == "" {
+		return nil
+	}
+	var tables []string
+	for _, r := range chosen {
+		if !slices.Contains(tables, r.Table) {
+			tables = append(tables, r.Table)
+		}
+	}
+	return refuseSeveral(f.aggregate, tables)
 }
 
 func newParkedListCmd(s *settings) *cobra.Command {

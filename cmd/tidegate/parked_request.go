@@ -135,6 +135,9 @@ func (r *parkedRequest) preview(cmd *cobra.Command, chosen []*parking.Row) error
 func (r *parkedRequest) choose(p *parked, args []string) (rows []*parking.Row, err error) {
 	if len(args) == 0 {
 		rows = r.filter.choose(p.rows, string(r.state))
+		if err := r.filter.checkAggregate(rows); err != nil {
+			return nil, err
+		}
 	}
 	for _, ref := range args {
 		row, err := p.find(ref)

@@ -104,6 +104,9 @@ func (f *replayFlags) replay(ctx context.Context, cmd *cobra.Command, v *verify.
 	if f.redeliver && !selectsRows {
 		return usage("replay: --redeliver needs a selection of rows", "select rows with --since, --from-id or --aggregate, or all with --all")
 	}
+	if err := f.checkAggregate(ctx, v, window, !f.redeliver); err != nil {
+		return err
+	}
 	f.describe(v)
 	f.checkZones(ctx, v)
 

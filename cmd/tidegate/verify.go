@@ -94,6 +94,9 @@ func newVerifyCmd(s *settings) *cobra.Command {
 			f.checkZones(cmd.Context(), v)
 			return verify.WithinConnectionLimit(cmd.Context(), v.Source.Config, func(ctx context.Context, cfg *config.Config) error {
 				v.Source = v.Source.With(cfg)
+				if err := f.checkAggregate(ctx, v, window, true); err != nil {
+					return err
+				}
 				return f.verify(ctx, cmd, v, window)
 			})
 		})
@@ -110,6 +113,24 @@ func (f *verifyFlags) checkEmpty(cmd *cobra.Command, window missing.Window, mayR
 	}
 	f.settings.warnOfEmpty(empty)
 	return nil
+}
+
+// checkAggregate refuses an aggregate that several outboxes have, unless the window names one of them.
+// With skipUnreadable, an outbox that cannot be read is left to the comparison, which names it.
+func (f *verifyFlags) checkAggregate(ctx context.Context, v *verify.Verifier, window missing.Window, skipUnreadable bool) error {
+	if window.Aggregate == "" || window.Table != "" || len(v.Source.Kept()) < 2 {
+		return nil
+	}
+	var failures *verify.Failures
+	if skipUnreadable {
+		failures = &verify.Failures{}
+	}
+	defer f.settings.working("looking for the aggregate")()
+	tables, err := v.OutboxesWith(ctx, window.Aggregate, failures)
+	if err != nil {
+		return err
+	}
+	return refuseSeveral(window.Aggregate, tables)
 }
 
 // checkZones notes the zones that are assumed if a time selects the rows, and warns of one that seems wrong.

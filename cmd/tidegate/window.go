@@ -27,14 +27,17 @@ func (f *windowFlags) add(cmd *cobra.Command) {
 	f.until = cmd.Flags().String("until", "", "rows created before this time, or longer ago than this")
 	cmd.Flags().StringVar(&f.window.FromID, "from-id", "", "rows from this id on, in table order; schema.table:id selects one of several outboxes")
 	cmd.Flags().StringVar(&f.window.ToID, "to-id", "", "rows up to and including this id, in table order")
-	cmd.Flags().StringVar(&f.window.Aggregate, "aggregate", "", "rows of this aggregate, as type/id")
+	cmd.Flags().StringVar(&f.window.Aggregate, "aggregate", "", "rows of this aggregate, as type/id; schema.table:type/id selects one of several outboxes")
 	cmd.Flags().BoolVar(&f.window.All, "all", false, "include rows older than the stream's first message")
 	cmd.Flags().BoolVar(&f.unordered, "unordered", false, "publish in created_at order if the table has no order column")
 }
 
 // emptyWindowFlags returns the flags that are given without a value. A table's name without an id counts as none.
 func emptyWindowFlags(cmd *cobra.Command, w missing.Window) []string {
-	empty := emptyFlags(cmd, "since", "until", "aggregate")
+	empty := emptyFlags(cmd, "since", "until")
+	if cmd.Flags().Changed("aggregate") && w.Aggregate == "" {
+		empty = append(empty, "--aggregate")
+	}
 	if cmd.Flags().Changed("from-id") && w.FromID == "" {
 		empty = append(empty, "--from-id")
 	}
@@ -44,12 +47,12 @@ func emptyWindowFlags(cmd *cobra.Command, w missing.Window) []string {
 	return empty
 }
 
-// chosen returns the selected window. Durations count back from now. An id that begins with an outbox's name and a colon selects that outbox. If
-// the two ids name different ones, that of the later outbox keeps its prefix.
+// chosen returns the selected window. Durations count back from now. An id or an aggregate that begins with an outbox's name and a colon selects
+// that outbox. If they name different ones, that of the later outbox keeps its prefix.
 func (f *windowFlags) chosen(now time.Time, outboxes []*source.Outbox) (w missing.Window, err error) {
 	w = f.window
 	for _, o := range outboxes {
-		for _, id := range []*string{&w.FromID, &w.ToID} {
+		for _, id := range []*string{&w.FromID, &w.ToID, &w.Aggregate} {
 			if rest, named := strings.CutPrefix(*id, o.Table.Name+":"); named && (w.Table == "" || w.Table == o.Table.Name) {
 				w.Table, *id = o.Table.Name, rest
 			}

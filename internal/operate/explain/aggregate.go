@@ -22,7 +22,7 @@ import (
 
 // History is what happened to the events of one aggregate.
 type History struct {
-	Aggregate string   // as type/id
+	Aggregate string   // as type/id or schema.table:type/id
 	Events    []*Event // outbox by outbox, the oldest first
 	// Searched and NotSearched name tables, sequences and subjects for the operator.
 	Searched, NotSearched []string
@@ -32,6 +32,23 @@ type History struct {
 	Similar []string
 	Notes   []string
 	Unseen  []consumers.Unseen
+}
+
+// ByOutbox returns a History for each outbox that has events, named schema.table:type/id, because each outbox has aggregates of its own.
+// Unless there are several, it returns h alone.
+func (h *History) ByOutbox() []*History {
+	var parts []*History
+	for i, e := range h.Events {
+		if i == 0 || e.Table != h.Events[i-1].Table {
+			parts = append(parts, &History{Aggregate: e.Table + ":" + h.Aggregate, NotSearched: h.NotSearched})
+		}
+		last := parts[len(parts)-1]
+		last.Events = append(last.Events, e)
+	}
+	if len(parts) < 2 {
+		return []*History{h}
+	}
+	return parts
 }
 
 // Event is one event of a History. Its Explanation has no Message.
@@ -68,20 +85,25 @@ func DefaultBounds() Bounds {
 
 // tracing is the work on one History.
 type tracing struct {
-	src     *source.Source
-	sql     *pgx.Conn
-	conn    *publish.Conn
-	typ, id string
-	bounds  Bounds
-	out     *History
+	src      *source.Source
+	outboxes []*source.Outbox // those that are searched, with the published tables
+	sql      *pgx.Conn
+	conn     *publish.Conn
+	typ, id  string
+	bounds   Bounds
+	out      *History
 }
 
 // Aggregate lists the events of the aggregate type/id from the tables, the streams and the parked rows. It writes nothing, and works
 // whether or not a bridge is running. Errors are *exitcode.Error. An aggregate without events is not an error, and neither is an outbox
 // that cannot be read. inboxes are the URLs of consumers' databases. If the name has several slashes, it is divided at each in turn, until that
-// finds events.
+// finds events. If it begins with an outbox's name and a colon, only that outbox is searched.
 func Aggregate(ctx context.Context, src *source.Source, name string, bounds Bounds, inboxes ...string) (*History, error) {
-	if _, id, _ := strings.Cut(name, "/"); id == "" {
+	outboxes, aggregate := cutTable(src, name)
+	if outboxes == nil {
+		outboxes = src.All()
+	}
+	if _, id, _ := strings.Cut(aggregate, "/"); id == "" {
 		return nil, &exitcode.Error{Code: exitcode.Usage, Err: fmt.Errorf("explain aggregate %q: not of the form type/id", name), Hint: "write it as order/1001"}
 	}
 	sql, err := Connect(ctx, src)
@@ -97,8 +119,8 @@ func Aggregate(ctx context.Context, src *source.Source, name string, bounds Boun
 
 	var t *tracing
 	var similar []string
-	for typ, id := range outboxsql.Readings(name) {
-		t = &tracing{src: src, sql: sql, conn: conn, typ: typ, id: id, bounds: bounds, out: &History{Aggregate: name, Similar: similar}}
+	for typ, id := range outboxsql.Readings(aggregate) {
+		t = &tracing{src: src, outboxes: outboxes, sql: sql, conn: conn, typ: typ, id: id, bounds: bounds, out: &History{Aggregate: name, Similar: similar}}
 		if err := t.trace(ctx); err != nil {
 			return nil, errorpolicy.ToExit(err)
 		}
@@ -122,7 +144,7 @@ func Aggregate(ctx context.Context, src *source.Source, name string, bounds Boun
 func (t *tracing) trace(ctx context.Context) error {
 	var all []*outboxEvents
 	var others []string
-	for _, o := range t.src.All() {
+	for _, o := range t.outboxes {
 		if found := t.readRows(ctx, o); found != nil {
 			all = append(all, found)
 		} else {

@@ -101,7 +101,10 @@ func (t *tracing) eventOf(o *source.Outbox, row outboxsql.Row, ev event.Event) *
 
 // findSimilar looks among the last rows of each outbox for aggregates that have the id. An outbox that cannot hold it has none.
 func (t *tracing) findSimilar(ctx context.Context) {
-	for _, o := range t.src.Outboxes {
+	for _, o := range t.outboxes {
+		if o.Changes != nil {
+			continue
+		}
 		_ = outboxsql.Reading(ctx, t.sql, func(tx pgx.Tx) error {
 			table, err := outboxsql.OpenToRead(ctx, tx, o.Spec().Within(t.conn.MaxPayload()))
 			if err != nil {

@@ -11,12 +11,20 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
-// candidates returns the id that a reference names, and the outboxes that may have it.
-func candidates(src *source.Source, ref string) ([]*source.Outbox, string) {
+// cutTable returns the outbox or published table with whose name and a colon a reference begins, and the rest. Otherwise it returns nil and ref.
+func cutTable(src *source.Source, ref string) ([]*source.Outbox, string) {
 	for _, o := range src.All() {
 		if id, ok := strings.CutPrefix(ref, o.Table.Name+":"); ok && id != "" {
 			return []*source.Outbox{o}, id
 		}
+	}
+	return nil, ref
+}
+
+// candidates returns the id that a reference names, and the outboxes that may have it.
+func candidates(src *source.Source, ref string) ([]*source.Outbox, string) {
+	if named, id := cutTable(src, ref); named != nil {
+		return named, id
 	}
 	if len(src.Outboxes) == 0 {
 		return src.Tables, ref
