@@ -18,6 +18,7 @@ type catalogEntry struct {
 	LSN         string                `json:"lsn"`
 	Publication rowEntry              `json:"publication"`
 	Tables      map[string]tableEntry `json:"tables"`
+	Uncounted   []string              `json:"uncounted,omitempty"`
 }
 
 type rowEntry struct {
@@ -31,13 +32,14 @@ type tableEntry struct {
 	Persistence string     `json:"persistence"`
 	Children    string     `json:"children,omitempty"`
 	Covers      []rowEntry `json:"covers"`
+	Dropped     bool       `json:"dropped,omitempty"`
 }
 
 // MarshalJSON returns what Compare and Equal check, with its time and LSN. Equal catalogs of the
 // same moment yield the same bytes.
 func (c *Catalog) MarshalJSON() ([]byte, error) {
 	e := catalogEntry{
-		At: c.At, LSN: c.LSN.String(), Tables: map[string]tableEntry{},
+		At: c.At, LSN: c.LSN.String(), Tables: map[string]tableEntry{}, Uncounted: c.Uncounted,
 		Publication: rowEntry{c.name, c.publication.oid, c.publication.xmin},
 	}
 	for name, t := range c.tables {
@@ -46,7 +48,7 @@ func (c *Catalog) MarshalJSON() ([]byte, error) {
 			covers = append(covers, rowEntry{OID: cover.oid, Xmin: cover.xmin})
 		}
 		slices.SortFunc(covers, func(a, b rowEntry) int { return int(int64(a.OID) - int64(b.OID)) })
-		e.Tables[name] = tableEntry{t.oid, t.persistence, t.children, covers}
+		e.Tables[name] = tableEntry{t.oid, t.persistence, t.children, covers, t.dropped}
 	}
 	return json.Marshal(e)
 }
@@ -65,11 +67,11 @@ func (c *Catalog) UnmarshalJSON(data []byte) error {
 		return errors.New("decode catalog from checkpoint: time or publication missing")
 	}
 	*c = Catalog{
-		At: e.At, LSN: lsn, name: e.Publication.Name,
+		At: e.At, LSN: lsn, Uncounted: e.Uncounted, name: e.Publication.Name,
 		publication: catalogRow{e.Publication.OID, e.Publication.Xmin}, tables: map[string]*catalogTable{},
 	}
 	for name, t := range e.Tables {
-		table := &catalogTable{oid: t.OID, persistence: t.Persistence, children: t.Children, covers: map[uint32]catalogRow{}}
+		table := &catalogTable{oid: t.OID, persistence: t.Persistence, children: t.Children, covers: map[uint32]catalogRow{}, dropped: t.Dropped}
 		for _, cover := range t.Covers {
 			table.covers[cover.OID] = catalogRow{cover.OID, cover.Xmin}
 		}

@@ -47,6 +47,7 @@ var reports = map[string]report{
 	health.ProblemOutbox:     {title: "An outbox is stopped, so its rows wait", kind: RowsWait, hint: asShown, needsWhy: true},
 	health.ProblemForeign:    {title: "An outbox is stopped, because a foreign table of it reads partitions", kind: RowsWait},
 	health.ProblemMark:       {title: "An outbox is stopped, because the column of its mark was replaced", kind: RowsWait, hint: asShown, needsWhy: true},
+	health.ProblemDropped:    {title: "An outbox was dropped, and is still configured", hint: asShown, needsWhy: true},
 	health.ProblemRecord:     {title: "A record in NATS is damaged", hint: asShown, needsWhy: true},
 	health.ProblemGeometry:   {title: "Events are published without their geometry", hint: asShown, needsWhy: true},
 	health.ProblemCapture:    {title: captureTitle},

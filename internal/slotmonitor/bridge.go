@@ -2,6 +2,7 @@ package slotmonitor
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -112,4 +113,9 @@ func (b *Bridge) NeedsJetStream(p health.Problem) bool {
 		return b.PostgresFault == ""
 	}
 	return p.What == health.ProblemPublish || p.What == health.ProblemCheckpoint || p.What == health.ProblemSetup
+}
+
+// ReportsDropped reports whether the bridge, which may be nil, has found an outbox dropped.
+func (b *Bridge) ReportsDropped(table string) bool {
+	return b != nil && slices.ContainsFunc(b.Degraded, func(p health.Problem) bool { return p.What == health.Dropped(table) })
 }

@@ -246,7 +246,7 @@ func (w *watcher) reports(unbounded context.Context) ([]Report, error) {
 		}
 		drift := ""
 		if servesOutboxes {
-			if drift, err = w.drift(unbounded, conn); err != nil {
+			if drift, err = w.drift(unbounded, conn, bridge); err != nil {
 				return nil, err
 			}
 		}
@@ -273,14 +273,16 @@ func (r *Report) noteStandby() {
 	r.Causes = []Cause{}
 }
 
-// drift returns why the publication leaves outbox rows out; "" if it does not.
+// drift returns why the publication leaves outbox rows out; "" if it does not. Only the bridge, which may be nil, can tell a drop from a rename.
 // It changes nothing. A transient error or a cancelled query is returned, and fails the look. Every other error counts as drift.
-func (w *watcher) drift(ctx context.Context, conn *pgx.Conn) (string, error) {
+func (w *watcher) drift(ctx context.Context, conn *pgx.Conn, bridge *Bridge) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
 	var tables []string
 	for _, o := range w.Outboxes {
-		tables = append(tables, o.Name)
+		if !bridge.ReportsDropped(o.Name) {
+			tables = append(tables, o.Name)
+		}
 	}
 	_, err := slot.EnsurePublication(ctx, conn, w.Publication, tables, false)
 	if err == nil {

@@ -14,6 +14,8 @@ import (
 // Replayable returns why the published rows of the outbox cannot be read again, or nil.
 func (o *Outbox) Replayable() error {
 	switch {
+	case o.IsDropped():
+		return fmt.Errorf("outbox %s was dropped, so its rows can no longer be read", o.Table.Name)
 	case o.spec.Deletes:
 		return errors.New("published rows are deleted (poll.published: delete), so there is nothing to compare or to publish again")
 	case o.Config.Rows == "deleted":

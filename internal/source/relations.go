@@ -1,6 +1,7 @@
 package source
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -8,10 +9,11 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
+	"github.com/tidegate-cdc/tidegate/slot"
 )
 
-// TableOIDs returns the outboxes by the OIDs of their tables. A renamed table keeps its OID.
-func (s *Source) TableOIDs(ctx context.Context, sql *pgx.Conn) (map[uint32]*Outbox, error) {
+// TableOIDs returns the outboxes by the OIDs of their tables. A renamed table keeps its OID. A dropped one has the OID that it had.
+func (s *Source) TableOIDs(ctx context.Context, sql *pgx.Conn, dropped slot.Dropped) (map[uint32]*Outbox, error) {
 	ctx, cancel := context.WithTimeout(ctx, AnswerTimeout)
 	defer cancel()
 	var found []uint32
@@ -22,6 +24,7 @@ func (s *Source) TableOIDs(ctx context.Context, sql *pgx.Conn) (map[uint32]*Outb
 
 	oids := map[uint32]*Outbox{}
 	for i, oid := range found {
+		oid = cmp.Or(oid, dropped[s.Slot.Tables[i]])
 		if oid == 0 { // it has vanished since the check of the publication, which the next attempt repeats
 			return nil, fmt.Errorf("read OID of table %s: %w", s.Slot.Tables[i], pgx.ErrNoRows)
 		}

@@ -93,6 +93,8 @@ type Outbox struct {
 	// storedUnder holds the subjects that the checkpoint records for the stream: see RecallSubjects.
 	storedUnder   []string
 	unnamedLogged bool
+	// dropped is set by LeaveOut.
+	dropped atomic.Bool
 
 	// routing is the digest of the table settings that the checkpoint has, or "".
 	routing string

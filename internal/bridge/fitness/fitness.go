@@ -12,6 +12,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/accounting/earlier"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/liveness"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/permissions"
+	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
@@ -54,13 +55,15 @@ func (c *Checker) Standby(ctx context.Context, sql *pgx.Conn, conn *publish.Conn
 		return nil, err
 	}
 
-	if err := src.EnsurePublication(ctx, sql, src.Slot.Tables, false); err != nil {
+	known, _ := history.CatalogOf(cp) // checkSamePublication reports a damaged one
+	dropped, err := src.EnsureRemaining(ctx, sql, known, src.Slot.Tables, false)
+	if err != nil {
 		return nil, err
 	}
 	if err := checkSamePublication(src, cp); err != nil {
 		return nil, err
 	}
-	if err := src.EnsureFeatures(ctx, sql, false); err != nil {
+	if err := src.EnsureFeatures(ctx, sql, known, false); err != nil {
 		return nil, err
 	}
 	described, err := src.Describe(ctx, sql)
@@ -92,6 +95,7 @@ func (c *Checker) Standby(ctx context.Context, sql *pgx.Conn, conn *publish.Conn
 	if err := c.checkReplication(ctx, src); err != nil {
 		return shared, err
 	}
+	src.LeaveOut(dropped)
 	return shared, checkLookups(ctx, src)
 }
 

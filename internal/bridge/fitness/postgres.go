@@ -152,7 +152,7 @@ func checkLookups(ctx context.Context, src *source.Source) error {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	for _, o := range src.Outboxes {
-		if o.Features == nil {
+		if o.Features == nil || o.IsDropped() {
 			continue
 		}
 		if _, err := source.TryLookup(ctx, src.Config, o.Features); errorpolicy.IsCoded(err) {

@@ -18,7 +18,7 @@ const (
 )
 
 // The names of restrictions, which need attention although the bridge publishes. docs/alerts.md explains each. ProblemMapping, ProblemLock,
-// ProblemOutbox, ProblemForeign, ProblemMark, ProblemGeometry and ProblemCopy may be followed by a space and the table or copy that they concern, and ProblemRecord is
+// ProblemOutbox, ProblemDropped, ProblemForeign, ProblemMark, ProblemGeometry and ProblemCopy may be followed by a space and the table or copy that they concern, and ProblemRecord is
 // followed by its key.
 const (
 	ProblemGap        = "gap"
@@ -29,7 +29,8 @@ const (
 	ProblemMapping    = "mapping"
 	ProblemKey        = "key" // a table does not fit a key of its outbox that a slot does not need
 	ProblemLock       = "lock"
-	ProblemOutbox     = "outbox" // a polled outbox is stopped by an error, while the others are published
+	ProblemOutbox     = "outbox"  // a polled outbox is stopped by an error, while the others are published
+	ProblemDropped    = "dropped" // an outbox that a slot has published was dropped
 	ProblemForeign    = "foreign"
 	ProblemMark       = "mark" // the mark of a polled outbox is a new column, without the marks or the privilege of the former one
 	ProblemRecord     = "record"
@@ -41,6 +42,9 @@ const (
 	ProblemActive     = "active" // a standby sees no progress of the active bridge
 	ProblemShared     = "shared" // a standby has a fault that the active bridge has too
 )
+
+// Dropped returns the name of ProblemDropped for a table.
+func Dropped(table string) string { return ProblemDropped + " " + table }
 
 // LockOn returns the name of ProblemLock for one table.
 func LockOn(table string) string { return ProblemLock + " on " + table }

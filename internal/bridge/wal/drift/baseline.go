@@ -82,7 +82,7 @@ func (m *Monitor) loadBaseline(cp *publish.Checkpoint) error {
 
 // CheckSince returns the drift since the checkpoint, or nil, and the catalog with which the bridge compares once the drift is
 // accepted. Drift that still leaves rows out cannot be accepted. It is returned as an error. CheckSince takes no lock and replaces the
-// baseline, so no session may use the monitor meanwhile.
+// baseline, so no session may use the monitor meanwhile. It passes the dropped outboxes to Source.LeaveOut.
 func (m *Monitor) CheckSince(ctx context.Context, cp *publish.Checkpoint) (*history.Finding, json.RawMessage, error) {
 	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 	defer cancel()
@@ -91,10 +91,13 @@ func (m *Monitor) CheckSince(ctx context.Context, cp *publish.Checkpoint) (*hist
 		return nil, nil, err
 	}
 	defer source.CloseSQL(ctx, sql)
-	if err := m.source.EnsurePublication(ctx, sql, m.source.Slot.Tables, false); err != nil {
+	damaged := m.loadBaseline(cp)
+	dropped, err := m.source.EnsureRemaining(ctx, sql, m.baseline, m.source.Slot.Tables, false)
+	m.source.LeaveOut(dropped)
+	if err != nil {
 		return nil, nil, fixFirst(err)
 	}
-	if err := errors.Join(m.loadBaseline(cp), m.readOutboxColumns(ctx, sql)); err != nil {
+	if err := errors.Join(damaged, m.readOutboxColumns(ctx, sql), m.readUncounted(ctx, sql)); err != nil {
 		return nil, nil, err
 	}
 	return m.checkTwice(ctx, sql)

@@ -38,6 +38,10 @@ type Monitor struct {
 	server string
 	// baseline is the last catalog that yielded every row.
 	baseline *slot.Catalog
+	// recalled is set by Recall.
+	recalled *slot.Catalog
+	// uncounted is slot.Catalog.Uncounted for the session.
+	uncounted []string
 	// last is the last catalog that was read.
 	last *slot.Catalog
 	// lastGood is the start of the last check that found no change.
@@ -48,7 +52,7 @@ type Monitor struct {
 	columns map[string][]event.Column
 	// held is a check that counts only once earlier commits have reached a standby: see verifyReplicated.
 	held *heldCheck
-	// warned holds the tables and columns that warnUnsent has logged.
+	// warned holds the tables and columns that warnUnsent has logged, and without a column those of warnDropped.
 	warned map[[2]string]bool
 	// columnsRead is the catalog for which warnUnsent has last read the columns.
 	columnsRead *slot.Catalog
@@ -125,6 +129,9 @@ func (m *Monitor) Begin(ctx context.Context, sql *pgx.Conn, srv *slot.Server, cp
 	if err := m.loadBaseline(cp); err != nil {
 		return err
 	}
+	if err := m.readUncounted(ctx, sql); err != nil {
+		return err
+	}
 	m.confirmedAtStart = 0
 	if srv.Slot != nil {
 		m.confirmedAtStart = srv.Slot.Confirmed
@@ -157,11 +164,12 @@ func (m *Monitor) check(ctx context.Context, sql *pgx.Conn) error {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	began := time.Now()
-	now, err := slot.ReadCatalog(ctx, sql, m.source.Slot.Publication, m.source.Slot.Tables)
+	now, err := m.source.ReadCatalog(ctx, sql, m.known())
 	m.noteStandbys(now)
 	if err != nil {
 		return err
 	}
+	now.Uncounted = m.uncounted
 	last := m.last
 	m.last = now
 	if m.baseline == nil || last == nil || !m.baseline.Equal(now) {
@@ -171,6 +179,7 @@ func (m *Monitor) check(ctx context.Context, sql *pgx.Conn) error {
 		}
 	}
 	m.baseline = now
+	m.warnDropped(now)
 	if m.lastGood == (Point{}) {
 		m.lastGood = Point{now.At, now.LSN}
 	}
@@ -186,12 +195,12 @@ func (m *Monitor) check(ctx context.Context, sql *pgx.Conn) error {
 }
 
 // compare returns an error if a change leaves rows out or may have done so. Rows of a table
-// that is new in the configuration cannot be missing.
+// that is new in the configuration cannot be missing. A dropped table is no error.
 //
 // An unfit publication is not reported as a loss of rows if there is no baseline, if the baseline is of another publication, or if only new
 // tables are concerned. Its error is then returned as it is. A source without outboxes gets errorpolicy.ErrNoPublication in place of drift.
 func (m *Monitor) compare(ctx context.Context, sql *pgx.Conn, now *slot.Catalog) error {
-	err := m.source.EnsurePublication(ctx, sql, m.source.Slot.Tables, false)
+	_, err := m.source.EnsureRemaining(ctx, sql, m.known(), m.source.Slot.Tables, false)
 	var missing *slot.DriftError
 	switch {
 	case len(m.source.Slot.Tables) == 0 && errors.As(err, &missing):
@@ -209,7 +218,7 @@ func (m *Monitor) compare(ctx context.Context, sql *pgx.Conn, now *slot.Catalog)
 	case sql.IsClosed(): // a second check would only say that, and hide the cause
 		return err
 	default: // the publication is unfit, which is drift only if it concerns the tables of the baseline
-		known := m.source.EnsurePublication(ctx, sql, m.baseline.Names(), false)
+		_, known := m.source.EnsureRemaining(ctx, sql, m.baseline, m.baseline.Names(), false)
 		if known == nil {
 			known = m.baseline.Compare(now)
 		}
@@ -295,7 +304,7 @@ func (m *Monitor) Watch(ctx context.Context, due func() (bool, error), report fu
 
 // checkFeatures checks the features' publication. A change there leaves no event out, so there is nothing to accept.
 func (m *Monitor) checkFeatures(ctx context.Context, sql *pgx.Conn) error {
-	err := m.source.EnsureFeatures(ctx, sql, false)
+	err := m.source.EnsureFeatures(ctx, sql, m.known(), false)
 	var (
 		drifted *slot.DriftError
 		refused *slot.RefusedError

@@ -29,6 +29,8 @@ import (
 
 // Options configure a session.
 type Options struct {
+	// Catalog is the result of the drift check before the session. It may be nil.
+	Catalog     *slot.Catalog
 	Mode        StartMode
 	DatabaseOID uint32
 	Streams     []*publish.Stream

@@ -29,10 +29,11 @@ func (s *Starter) createSlot(ctx context.Context, lock *slotlock.Lock, next pipe
 	if err := lock.Check(ctx); err != nil {
 		return nil, err
 	}
-	if err := s.source.EnsurePublication(ctx, sql, s.source.Slot.Tables, s.config.Slot.Create); err != nil {
+	known := publishedBefore(next, found.checkpoint)
+	if _, err := s.source.EnsureRemaining(ctx, sql, known, s.source.Slot.Tables, s.config.Slot.Create); err != nil {
 		return nil, err
 	}
-	if err := s.source.EnsureFeatures(ctx, sql, s.config.Slot.Create); err != nil {
+	if err := s.source.EnsureFeatures(ctx, sql, known, s.config.Slot.Create); err != nil {
 		return nil, err
 	}
 	if err := s.drift.Begin(ctx, sql, srv, nil); err != nil {

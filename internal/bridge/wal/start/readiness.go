@@ -90,6 +90,9 @@ func (c *standbyCheck) run(ctx context.Context) error {
 		return err
 	}
 
+	known, _ := history.CatalogOf(cp) // the checks of the configuration report a damaged one
+	r.ShowDropped(known.Dropped())
+
 	if began := time.Now(); began.After(c.due) {
 		shared, err := s.fitness.Standby(ctx, sql, r.Conn, cp)
 		r.Health.Degrade(health.ProblemShared, strings.Join(shared, "; "))

@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/streamcheck"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
@@ -18,7 +19,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
-// checkReplay finds what would end a replay, before it has saved its phase and replaced the slot.
+// checkReplay finds what would end a replay, before it has saved its phase and replaced the slot. It leaves dropped outboxes out of the replay.
 func (s *Starter) checkReplay(ctx context.Context, sql *pgx.Conn, srv *slot.Server, cp *publish.Checkpoint) error {
 	streams, err := s.intactStreams(ctx, cp)
 	if err != nil {
@@ -32,11 +33,17 @@ func (s *Starter) checkReplay(ctx context.Context, sql *pgx.Conn, srv *slot.Serv
 	if err := sql.QueryRow(ctx, "SELECT EXISTS (SELECT FROM pg_publication WHERE pubname = $1)", s.source.Slot.Publication).Scan(&exists); err != nil {
 		return err
 	}
+	known := publishedBefore(pipeline.ModeReplay, cp)
 	if exists || !s.config.Slot.Create {
-		if err := s.source.EnsurePublication(ctx, sql, s.source.Slot.Tables, false); err != nil {
+		if _, err := s.source.EnsureRemaining(ctx, sql, known, s.source.Slot.Tables, false); err != nil {
 			return err
 		}
 	}
+	now, err := s.source.ReadCatalog(ctx, sql, known)
+	if err != nil {
+		return err
+	}
+	s.source.LeaveOut(now.Dropped())
 
 	tx, err := outboxsql.BeginRead(ctx, sql)
 	if err != nil {

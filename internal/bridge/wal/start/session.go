@@ -44,6 +44,8 @@ func (s *Starter) runSession(ctx context.Context, lock *slotlock.Lock, next pipe
 		return err
 	}
 
+	s.drift.Recall(publishedBefore(next, cp))
+
 	// 2. Create the slot, or check the publications of the existing slot.
 	if next.MakesSlot() && !s.replayKeepsSlot(found) {
 		// If an earlier replay has published the rows of an open gap, record that first. Only the checkpoint's empty
@@ -100,6 +102,8 @@ func (s *Starter) runSession(ctx context.Context, lock *slotlock.Lock, next pipe
 	if err := s.planTables(ctx, sql, &o, cp, reading, lostHistory); err != nil {
 		return err
 	}
+	o.Catalog = s.drift.Baseline()
+	s.res.ShowDropped(o.Catalog.Dropped())
 	session := pipeline.NewSession(s.res, o)
 	session.UseCopier(tablecopy.New)
 	if err := session.ReadTables(ctx, sql); err != nil {
@@ -153,7 +157,7 @@ func (s *Starter) sessionOptions(lock *slotlock.Lock, next pipeline.StartMode, f
 // prepareExistingSlot checks the publications of an existing slot. If the slot is resumed, they are also compared with
 // their state in the checkpoint. A slot that is adopted for the first time has no such saved state.
 func (s *Starter) prepareExistingSlot(ctx context.Context, o *pipeline.Options, found *findings) error {
-	if err := s.source.EnsureFeatures(ctx, found.sql, false); err != nil {
+	if err := s.source.EnsureFeatures(ctx, found.sql, publishedBefore(o.Mode, found.checkpoint), false); err != nil {
 		return err
 	}
 	var saved *publish.Checkpoint
