@@ -16,7 +16,7 @@ help: ## show this list
 	@awk 'BEGIN { FS = ":.*## " } /^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 # It fails only without what `make test` needs.
-setup: servers ## install what go test ./... needs and is missing: a C compiler, PostgreSQL, PostGIS, PgBouncer, promtool, Node.js (Debian, Ubuntu)
+setup: servers ## install what go test ./... needs and is missing: a C compiler, PostgreSQL, PostGIS, PgBouncer, promtool, psycopg (Debian, Ubuntu)
 	@scripts/promtool.sh || echo 'setup: without Prometheus, make test works, but the tests of the alert rules fail' >&2
 	@scripts/setup.sh tests || echo 'setup: without Node.js and psycopg, make test works, but the tests of the examples and recipes fail' >&2
 
@@ -25,7 +25,7 @@ servers:
 
 demo: ## watch tidegate get through failures, on throwaway servers (SOURCE=poll RATE=50); DURATION=20s prints every event instead
 	@scripts/setup.sh demo
-	@if command -v node >/dev/null && command -v npm >/dev/null; then $(MAKE) --no-print-directory --silent page; fi
+	@if scripts/setup.sh page 2>/dev/null; then $(MAKE) --no-print-directory --silent page; fi
 	go build -o bin/tidegate ./cmd/tidegate
 	bin/tidegate demo $(if $(DURATION),--duration $(DURATION),--story) $(if $(RATE),--rate $(RATE)) $(if $(SOURCE),--source $(SOURCE))
 
@@ -37,7 +37,7 @@ build: page ## build bin/tidegate, with the page of its console
 	go build -o bin/tidegate ./cmd/tidegate
 
 # `go build ./cmd/tidegate` needs no Node.js. It includes the page if it is there.
-page: $(PAGE)/dist/index.html ## build the page of the console (installs Node.js if it is missing)
+page: $(PAGE)/dist/index.html ## build the page of the console (needs Node.js)
 
 $(PAGE)/dist/index.html: $(PAGE)/node_modules/.package-lock.json $(shell find $(PAGE) \( -name node_modules -o -name dist \) -prune -o -type f -print)
 	cd $(PAGE) && node build.mjs

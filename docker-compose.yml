@@ -164,7 +164,7 @@ services:
 
   # Stands in for that application, and prints each event. It compiles its program when it starts.
   endpoint:
-    image: golang:1.26.8-trixie@sha256:bdca99a00bc16590cb1a0bb4e698f5fc5d6a64e4d5eef13d9f18a0ee08e5fa65
+    image: golang:1.27.4-trixie@sha256:b54b2639de8c1bfe538ec5ffc45f29b1932235ac5f6d63c059853646677112d9
     profiles: [deliver]
     command: [go, run, /endpoint/main.go, ":8080"]
     volumes:

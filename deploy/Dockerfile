@@ -2,19 +2,21 @@
 # One static binary and the CA certificates, for an unprivileged user. Build it from the module's folder:
 #   docker build -f deploy/Dockerfile -t tidegate:local .
 
-FROM golang:1.26.8-trixie@sha256:bdca99a00bc16590cb1a0bb4e698f5fc5d6a64e4d5eef13d9f18a0ee08e5fa65 AS build
 # What changes rarely comes first, so that an edit of a source file repeats only the last steps.
-RUN apt-get update --quiet=2 && apt-get install --yes --no-install-recommends nodejs npm
-WORKDIR /src/internal/operate/console/page
+FROM node:26-trixie-slim@sha256:14bf3eac4bf209d906d3c41256597d3ab1f926b2e93a79e9bdfe1efd32454239 AS page
+WORKDIR /page
 COPY internal/operate/console/page/package.json internal/operate/console/page/package-lock.json ./
 RUN npm ci --no-audit --no-fund
 COPY internal/operate/console/page ./
 RUN node build.mjs
+
+FROM golang:1.27.4-trixie@sha256:b54b2639de8c1bfe538ec5ffc45f29b1932235ac5f6d63c059853646677112d9 AS build
 WORKDIR /src
 ENV GOTOOLCHAIN=local CGO_ENABLED=1
 COPY go.mod go.sum ./
 RUN --mount=type=cache,target=/go/pkg/mod go mod download
 COPY . .
+COPY --from=page /page/dist internal/operate/console/page/dist
 # The H3 library is written in C and linked statically. netgo and osusergo avoid what glibc would load at run time.
 RUN --mount=type=cache,target=/go/pkg/mod --mount=type=cache,target=/root/.cache/go-build \
     go build -trimpath -tags netgo,osusergo -ldflags "-s -w -linkmode external -extldflags -static" -o /out/tidegate ./cmd/tidegate \

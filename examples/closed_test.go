@@ -15,13 +15,13 @@ func TestConsumersFailWhenTheirConnectionIsClosedForGood(t *testing.T) {
 	testkit.Long(t)
 	bin := t.TempDir()
 	build(t, ".", "go", "build", "-o", bin, "./tiles")
-	buildTypeScript(t)
+	installTypeScript(t)
 	server := testkit.NATS(t)
 	stream := server.Stream(t, jetstream.StreamConfig{Name: "OUTBOX", Subjects: []string{"outbox.>", "geo.>"}})
 	env := []string{"NATS_URL=" + server.URL()}
 	running := map[string]*testkit.Process{
 		"tiles":    testkit.Command(t, env, filepath.Join(bin, "tiles"), t.TempDir()),
-		"shipping": testkit.Command(t, env, "node", absolute(t, "typescript/dist/consumer.js")),
+		"shipping": testkit.Command(t, env, "node", absolute(t, "typescript/consumer.ts")),
 	}
 	for name := range running {
 		testkit.Eventually(t, startTimeout, func() bool {

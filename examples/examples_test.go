@@ -1,5 +1,5 @@
 // Package examples_test runs the examples as their readers do: against the servers of `tidegate demo`, at the addresses that it prints.
-// It needs Node.js, npm and psycopg, which `make setup` installs.
+// It needs Node.js with npm, and psycopg, which `make setup` installs.
 package examples_test
 
 import (
@@ -92,18 +92,17 @@ func build(t testing.TB, folder, program string, args ...string) {
 	}
 }
 
-// buildTypeScript compiles the examples in TypeScript, once for all tests.
-func buildTypeScript(t testing.TB) {
+// installTypeScript installs the packages of the examples in TypeScript, once for all tests.
+func installTypeScript(t testing.TB) {
 	t.Helper()
-	if !typeScriptBuilt {
+	if !typeScriptInstalled {
 		build(t, "typescript", "npm", "ci", "--no-audit", "--no-fund")
-		build(t, "typescript", "npm", "run", "build")
-		typeScriptBuilt = true
+		typeScriptInstalled = true
 	}
 }
 
-// typeScriptBuilt belongs to tests that do not run in parallel.
-var typeScriptBuilt bool
+// typeScriptInstalled belongs to tests that do not run in parallel.
+var typeScriptInstalled bool
 
 func absolute(t testing.TB, path string) string {
 	t.Helper()
@@ -118,12 +117,12 @@ func absolute(t testing.TB, path string) string {
 func TestEveryOrderIsBilledAndSentOnceAndInOrder(t *testing.T) {
 	bin := t.TempDir()
 	build(t, ".", "go", "build", "-o", bin, "./shop/...")
-	buildTypeScript(t)
+	installTypeScript(t)
 	d := startDemo(t)
 
 	consumers := map[string][]string{
 		"shop.invoices": {filepath.Join(bin, "billing")},
-		"shop.parcels":  {"node", absolute(t, "typescript/dist/consumer.js")},
+		"shop.parcels":  {"node", absolute(t, "typescript/consumer.ts")},
 	}
 	running := map[string]*testkit.Process{}
 	for table, command := range consumers {
@@ -132,7 +131,7 @@ func TestEveryOrderIsBilledAndSentOnceAndInOrder(t *testing.T) {
 	var producers []*testkit.Process
 	for _, command := range [][]string{
 		{filepath.Join(bin, "orders"), "70"},
-		{"node", absolute(t, "typescript/dist/producer.js"), "70"},
+		{"node", absolute(t, "typescript/producer.ts"), "70"},
 		{"/usr/bin/python3", absolute(t, "python/producer.py"), "70"},
 	} {
 		producers = append(producers, d.start(t, command))

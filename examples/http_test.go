@@ -28,7 +28,7 @@ func startDeliver(t testing.TB, url, natsURL, port string, flags ...string) *tes
 	return p
 }
 
-// startEndpoint starts a script like endpoint.js. It returns the port, which it chooses if port is "0".
+// startEndpoint starts a script like endpoint.ts. It returns the port, which it chooses if port is "0".
 func startEndpoint(t testing.TB, script string, env []string, port string) (*testkit.Process, string) {
 	t.Helper()
 	p := testkit.Command(t, append([]string{"HOST=127.0.0.1", "PORT=" + port}, env...), "node", script)
@@ -36,7 +36,7 @@ func startEndpoint(t testing.TB, script string, env []string, port string) (*tes
 	return p, regexp.MustCompile(`"port":(\d+)`).FindStringSubmatch(p.Log())[1]
 }
 
-// recordingEndpoint returns a copy of endpoint.js that records each effect, without a key that would refuse a repeated one.
+// recordingEndpoint returns a copy of endpoint.ts that records each effect, without a key that would refuse a repeated one.
 // For an event in the table poison, it catches an SQL error.
 func recordingEndpoint(t *testing.T, url string) string {
 	t.Helper()
@@ -45,7 +45,7 @@ func recordingEndpoint(t *testing.T, url string) string {
 	if err := os.Symlink(absolute(t, "typescript/node_modules"), filepath.Join(folder, "node_modules")); err != nil {
 		t.Fatal(err)
 	}
-	return copyWith(t, folder, "typescript/dist/endpoint.js", "async function apply(db, event) {", `
+	return copyWith(t, folder, "typescript/endpoint.ts", "async function apply(db: pg.PoolClient, event: OutboxEvent): Promise<void> {", `
 		const effect = [event.aggregateId, JSON.parse(event.body).step];
 		await db.query("INSERT INTO effects (aggregate, step) VALUES ($1, $2)", effect);
 		await db.query("SELECT 1 / (count(*) - 1) FROM poison WHERE aggregate = $1 AND step = $2", effect).catch(() => {});`)
@@ -61,7 +61,7 @@ func TestThroughHTTPEachEventTakesEffectOnceAndInOrder(t *testing.T) { throughHT
 func throughHTTP(t *testing.T, kills int, outage time.Duration) {
 	t.Helper()
 	const aggregates, stepsAtOnce = 10, 20
-	buildTypeScript(t)
+	installTypeScript(t)
 	url, server, _ := startShop(t)
 	script := recordingEndpoint(t, url)
 	env := []string{"DATABASE_URL=" + url, "NATS_URL=" + server.URL(), "INBOX_TOKEN=" + httpToken}

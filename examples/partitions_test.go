@@ -21,8 +21,8 @@ const rightParcels = "SELECT count(*) FROM shop.orders AS o JOIN shop.parcels AS
 
 func TestTypeScriptConsumersSharePartitions(t *testing.T) {
 	testkit.Long(t)
-	buildTypeScript(t)
-	sharePartitions(t, []string{"node", absolute(t, "typescript/dist/producer.js")}, []string{"node", absolute(t, "typescript/dist/consumer.js")})
+	installTypeScript(t)
+	sharePartitions(t, []string{"node", absolute(t, "typescript/producer.ts")}, []string{"node", absolute(t, "typescript/consumer.ts")})
 }
 
 // startShop starts a bridge that publishes the shop's events in four partitions. It returns the URL of the database, NATS and the bridge.

@@ -15,12 +15,12 @@ import (
 
 func TestTypeScriptConsumerInProduction(t *testing.T) {
 	testkit.Long(t)
-	buildTypeScript(t)
-	copied := copyAsReturns(t, "typescript/dist/consumer.js", "typescript/package.json")
+	installTypeScript(t)
+	copied := copyAsReturns(t, "typescript/consumer.ts", "typescript/package.json")
 	if err := os.Symlink(absolute(t, "typescript/node_modules"), filepath.Join(copied, "node_modules")); err != nil {
 		t.Fatal(err)
 	}
-	inProduction(t, []string{"node"}, absolute(t, "typescript/dist/consumer.js"), copied+"/consumer.js")
+	inProduction(t, []string{"node"}, absolute(t, "typescript/consumer.ts"), copied+"/consumer.ts")
 }
 
 // copyAsReturns copies a consumer as a reader would, with another name and table. It returns the folder of the copy.

@@ -15,13 +15,13 @@ import (
 //
 //	go test ./examples -run '^$' -bench TypeScript -benchtime 5000x
 func BenchmarkTypeScript(b *testing.B) {
-	buildTypeScript(b)
+	installTypeScript(b)
 	env := func(url, natsURL string) []string {
 		return []string{"DATABASE_URL=" + url, "NATS_URL=" + natsURL, "INBOX_TOKEN=" + httpToken}
 	}
 	consumer := func(args ...string) func(b *testing.B, url, natsURL string) {
 		return func(b *testing.B, url, natsURL string) {
-			testkit.Command(b, env(url, natsURL), "node", append([]string{absolute(b, "typescript/dist/consumer.js")}, args...)...)
+			testkit.Command(b, env(url, natsURL), "node", append([]string{absolute(b, "typescript/consumer.ts")}, args...)...)
 		}
 	}
 	for _, way := range []struct {
@@ -31,7 +31,7 @@ func BenchmarkTypeScript(b *testing.B) {
 		{"consumer", consumer()},
 		{"consumer-4-partitions", consumer("4")},
 		{"http", func(b *testing.B, url, natsURL string) {
-			_, port := startEndpoint(b, absolute(b, "typescript/dist/endpoint.js"), env(url, natsURL), "0")
+			_, port := startEndpoint(b, absolute(b, "typescript/endpoint.ts"), env(url, natsURL), "0")
 			startDeliver(b, url, natsURL, port)
 		}},
 	} {

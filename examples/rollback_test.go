@@ -25,7 +25,7 @@ func copyWith(t *testing.T, folder, file, after, code string) string {
 
 // The copies catch an SQL error. PostgreSQL then answers COMMIT with ROLLBACK, and not with an error.
 func TestTypeScriptNoticesARollback(t *testing.T) {
-	buildTypeScript(t)
+	installTypeScript(t)
 	url, server, _ := startShop(t)
 	folder := copyAsReturns(t, "typescript/package.json")
 	if err := os.Symlink(absolute(t, "typescript/node_modules"), filepath.Join(folder, "node_modules")); err != nil {
@@ -34,7 +34,7 @@ func TestTypeScriptNoticesARollback(t *testing.T) {
 	env := []string{"DATABASE_URL=" + url, "NATS_URL=" + server.URL()}
 	const caught = `await db.query("SELECT 1 / 0").catch(() => {});`
 
-	producer := testkit.Command(t, env, "node", copyWith(t, folder, "typescript/dist/producer.js", "const result = await work();", caught), "1")
+	producer := testkit.Command(t, env, "node", copyWith(t, folder, "typescript/producer.ts", "const result = await work();", caught), "1")
 	if code := producer.Wait(t, workTimeout); code != 1 || !strings.Contains(producer.Log(), "rolled back") {
 		t.Errorf("the producer exited with code %d, want 1 and the cause: %s", code, producer.Log())
 	}
@@ -42,7 +42,7 @@ func TestTypeScriptNoticesARollback(t *testing.T) {
 	// An event stays in the stream for the next case, unless it is acknowledged.
 	testkit.Exec(t, url, "SELECT tidegate.emit('shop_order', '1', 'OrderPlaced', '{}')")
 	consume := func(code string) *testkit.Process {
-		return testkit.Command(t, env, "node", copyWith(t, folder, "typescript/dist/consumer.js", "async function apply(db, message) {", code))
+		return testkit.Command(t, env, "node", copyWith(t, folder, "typescript/consumer.ts", "async function apply(db: pg.PoolClient, message: JsMsg): Promise<void> {", code))
 	}
 	for _, code := range []string{caught, caught + `await db.query("ROLLBACK");`} {
 		consumer := consume(code + "return;")

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Installs everything but Go that is needed to build and test: a C compiler, PostgreSQL, its PostGIS extension, PgBouncer, nginx, Python and systemd-analyze. Prints
-# what it does, does nothing if everything is there, and may run any number of times. `setup.sh tests` also installs Node.js and psycopg, `setup.sh examples` those and Python's ORMs,
-# `setup.sh console` Chromium, `setup.sh gis` ogr2ogr, `setup.sh patroni` Patroni, and `setup.sh lint` Node.js, ShellCheck, psycopg, mypy and ruff.
-# `setup.sh demo` installs only the compiler, PostgreSQL and PostGIS, `setup.sh page` only Node.js, which builds the console's page and the site, and
-# `setup.sh release` only what builds a release.
+# Installs everything but Go and Node.js that is needed to build and test: a C compiler, PostgreSQL, its PostGIS extension, PgBouncer, nginx, Python and systemd-analyze. Prints
+# what it does, does nothing if everything is there, and may run any number of times. `setup.sh tests` also installs psycopg, `setup.sh examples` that and Python's ORMs,
+# `setup.sh console` Chromium, `setup.sh gis` ogr2ogr, `setup.sh patroni` Patroni, and `setup.sh lint` ShellCheck, psycopg, mypy and ruff.
+# `setup.sh demo` installs only the compiler, PostgreSQL and PostGIS, and `setup.sh release` only what builds a release.
+# `setup.sh page` only checks Node.js, which builds the console's page and the site.
 set -euo pipefail
 source "$(dirname "$0")/as_root.sh"
 source "$(dirname "$0")/conda.sh"
@@ -71,7 +71,15 @@ explain_missing() {
 	exit 1
 }
 
-need_node() { command -v node >/dev/null && command -v npm >/dev/null || missing+=(Node.js); }
+# The packages of Debian and Ubuntu are too old.
+need_node() {
+	local major
+	major=$(node --print 'parseInt(process.versions.node)' 2>/dev/null) || major=0
+	if [ "$major" -lt 26 ] || ! command -v npm >/dev/null; then
+		say "Node.js 26 or later is missing: install it with npm, from https://nodejs.org/en/download, and run this again" >&2
+		exit 1
+	fi
+}
 
 need_python() { /usr/bin/python3 -c "import $1" 2>/dev/null || missing+=("$1"); }
 
@@ -108,11 +116,6 @@ install_orms() {
 missing=()
 if [ "${1:-}" = page ]; then
 	need_node
-	[ "${#missing[@]}" -gt 0 ] || exit 0
-	command -v apt-get >/dev/null || { say "install Node.js 18 or newer, with npm" >&2; exit 1; }
-	say "missing: Node.js, which builds the console's page and the manual's site"
-	as_root apt-get update --quiet=2
-	install_packages nodejs npm
 	exit
 fi
 if [ "${1:-}" = release ]; then
@@ -182,7 +185,6 @@ for what in "${missing[@]}"; do
 	nginx) packages+=(nginx-light) ;;
 	Python) packages+=(python3) ;;
 	systemd) packages+=(systemd) ;;
-	Node.js) packages+=(nodejs npm) ;;
 	psycopg | mypy) packages+=("python3-$what") ;;
 	Chromium) packages+=(chromium) ;;
 	ShellCheck) packages+=(shellcheck) ;;

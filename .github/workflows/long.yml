@@ -42,6 +42,9 @@ jobs:
           go-version: "1.27" # go.mod names only the oldest patch that works
           check-latest: true
           cache-dependency-path: "**/go.sum"
+      - uses: actions/setup-node@8fccf151e3ba8038c300f83b40c8fd1e94f9c5ce # v7.2.0
+        with:
+          node-version: "26"
       - run: echo "$CONDA/condabin" >>"$GITHUB_PATH" # other versions of PostgreSQL come from conda-forge
       - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0 # Chromium's sandbox needs user namespaces
         if: startsWith(matrix.piece, 'console')

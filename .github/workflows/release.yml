@@ -24,6 +24,9 @@ jobs:
         with:
           go-version: "1.27" # go.mod names only the oldest patch that works
           check-latest: true
+      - uses: actions/setup-node@8fccf151e3ba8038c300f83b40c8fd1e94f9c5ce # v7.2.0
+        with:
+          node-version: "26"
       - name: Check the notes before anything is published
         run: |
           sed -n "/^## \[${GITHUB_REF_NAME#v}\]/,/^## \[/{//!p}" CHANGELOG.md >"$RUNNER_TEMP/notes.md"

@@ -1,5 +1,5 @@
 // buy.ts
-import { pay, place } from "./orders.js";
+import { pay, place } from "./orders.ts";
 
 const id = Number(process.argv[2]);
 await place(id, 4999);

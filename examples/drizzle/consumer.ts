@@ -3,8 +3,8 @@ import { createHash, timingSafeEqual } from "node:crypto";
 import { createServer, type IncomingMessage } from "node:http";
 import { text } from "node:stream/consumers";
 import { eq } from "drizzle-orm";
-import { db } from "./db.js";
-import { parcels, processed } from "./schema.js";
+import { db } from "./db.ts";
+import { parcels, processed } from "./schema.ts";
 
 const token = process.env.INBOX_TOKEN;
 if (!token) throw new Error("set INBOX_TOKEN");

@@ -2,9 +2,9 @@
 import { test } from "node:test";
 import { setTimeout } from "node:timers/promises";
 import { and, eq } from "drizzle-orm";
-import { db } from "./db.js";
-import { pay, place } from "./orders.js";
-import { parcels } from "./schema.js";
+import { db } from "./db.ts";
+import { pay, place } from "./orders.ts";
+import { parcels } from "./schema.ts";
 
 test("a paid order is sent", { timeout: 60_000 }, async ({ signal }) => {
   await place(4711, 4999);

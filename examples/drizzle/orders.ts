@@ -1,7 +1,7 @@
 // orders.ts
 import { eq } from "drizzle-orm";
-import { db } from "./db.js";
-import { orders, outbox } from "./schema.js";
+import { db } from "./db.ts";
+import { orders, outbox } from "./schema.ts";
 
 export async function place(id: number, cents: number): Promise<void> {
   await db.transaction(async (tx) => {
