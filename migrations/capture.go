@@ -241,6 +241,7 @@ func (c Capture) script(ctx context.Context, db *pgx.Conn, t *table) (*captureSc
 	if s.outbox.oid == t.oid {
 		return nil, refuse("name a table that the application writes", "%s is the outbox itself", t.name)
 	}
+	s.tenant = tenantOf(t, s.outbox)
 	if err := s.checkOutbox(needs); err != nil {
 		return nil, err
 	}
@@ -315,7 +316,7 @@ func (s *captureScript) checkOutbox(needs []string) error {
 		}
 	}
 	for _, c := range s.outbox.columns {
-		if c.NotNull && !c.Default && !slices.ContainsFunc(s.values(), func(v value) bool { return v.column == c.Name }) {
+		if c.NotNull && !c.Default && c != s.tenant.column && !slices.ContainsFunc(s.values(), func(v value) bool { return v.column == c.Name }) {
 			return refuse(s.unfilledHint(c), "column %s of outbox %s needs a value, and has no default", c.Name, s.outbox.name)
 		}
 	}

@@ -38,7 +38,7 @@ BEGIN
         ELSIF TG_OP = 'DELETE' THEN
             {deleted};
         ELSE
-            EXECUTE replace({truncated}, '"truncated rows"', truncated) USING random_id, created, changed, removed;
+            EXECUTE replace({truncated}, '"truncated rows"', truncated) USING random_id, created, changed, removed, TG_RELID;
         END IF;
         GET DIAGNOSTICS written = ROW_COUNT;
     EXCEPTION WHEN OTHERS THEN -- no error may reach the application

@@ -18,7 +18,7 @@ var (
 
 // waitingEvents returns the statement that writes the events of a waiting change w, and the columns that it reads.
 func (s *captureScript) waitingEvents() (sql string, columns []string) {
-	sql = s.events(source{"", "(SELECT w.old_row AS whole WHERE w.old_row IS NOT NULL)", "(SELECT w.new_row AS whole WHERE w.new_row IS NOT NULL)", waited},
+	sql = s.events(source{"", "w.relation", "(SELECT w.old_row AS whole WHERE w.old_row IS NOT NULL)", "(SELECT w.new_row AS whole WHERE w.new_row IS NOT NULL)", waited},
 		func(name string) string {
 			if !slices.Contains(columns, name) {
 				columns = append(columns, name)

@@ -32,6 +32,7 @@ type captureScript struct {
 	outbox   *table
 	features bool
 	warnings []string
+	tenant   tenant
 	geometry string // the features' geometry column
 	gis      string // the schema of PostGIS, or ""
 	missing  string // the SQL that creates missing objects in the schema tidegate
@@ -52,11 +53,11 @@ const (
 	previousPlace = "CASE WHEN n.key IS NULL OR o.key IS NOT NULL AND o.geom::bytea IS DISTINCT FROM n.geom::bytea THEN tidegate.previous_place(o.geom) END"
 
 	// A bare r would be a column of that name, if there is one.
-	featureRows = "(SELECT row_number() OVER () AS at, {id} AS key, {version} AS version, {geometry} AS geom, coalesce(r.*) AS whole FROM {rows} AS r)"
+	featureRows = "(SELECT row_number() OVER () AS at, {id} AS key, {version} AS version, {geometry} AS geom, coalesce(r.*) AS whole{tenant} FROM {rows} AS r)"
 
 	// A payload above 1 MB could not be published. The first condition spares ordinary payloads the conversion to text, in which a byte can
 	// take six. OFFSET 0 makes the planner compute a payload once.
-	payloadRows = "(SELECT row_number() OVER () AS at, {key} AS key, {id} AS id, {version} AS version, p.payload,\n" +
+	payloadRows = "(SELECT row_number() OVER () AS at, {key} AS key, {id} AS id, {version} AS version, p.payload{tenant},\n" +
 		"                          pg_column_size(p.payload) > 150000 AND octet_length(p.payload::text) > 1000000 AS large\n" +
 		"                     FROM {rows} AS r, LATERAL (SELECT {payload} AS payload OFFSET 0) AS p)"
 )
@@ -65,7 +66,7 @@ func (s *captureScript) writesPlaces() bool {
 	return s.features && s.outbox.column("previous_place") != nil
 }
 
-// values returns what the triggers write.
+// values returns what the triggers write, besides the tenant.
 func (s *captureScript) values() []value {
 	var list []value
 	if id := s.outbox.column("id"); id != nil && id.UUID {
@@ -91,8 +92,8 @@ func (s *captureScript) values() []value {
 }
 
 // source is where changed rows are read from, before and after the change. variables defines the variables of the trigger
-// function, if they are not PL/pgSQL variables.
-type source struct{ variables, old, new, join string }
+// function, if they are not PL/pgSQL variables. relation is the OID of the changed table.
+type source struct{ variables, relation, old, new, join string }
 
 // PostgreSQL appends the two versions of an updated row to both transition tables at once. One statement can change a row several times, so
 // position and key pair them. A row whose key changes is removed and created. If a trigger suppresses the new version of a row that moves to
@@ -116,6 +117,10 @@ func (s *captureScript) events(from source, column func(name string) string) str
 	if len(s.ID) > 0 {
 		id, key = s.ID, append(key, s.ID...) // a row that moves to another aggregate is removed from the former
 	}
+	tenant := ""
+	if s.tenant.copied {
+		tenant, key = ", "+column(s.tenant.column.Name)+" AS tenant", append(key, s.tenant.column.Name) // likewise for another tenant
+	}
 	version := "NULL::bigint"
 	if s.Version != "" {
 		version = "coalesce(" + column(s.Version) + ", 0)"
@@ -123,11 +128,11 @@ func (s *captureScript) events(from source, column func(name string) string) str
 
 	side := func(table string) string {
 		return strings.NewReplacer("{rows}", table, "{key}", text(key, column), "{id}", s.id(id, column), "{version}", version,
-			"{geometry}", s.shape(column), "{payload}", s.payload(column)).Replace(rows)
+			"{geometry}", s.shape(column), "{payload}", s.payload(column), "{tenant}", tenant).Replace(rows)
 	}
 
 	var columns, list []string
-	for _, v := range s.values() {
+	for _, v := range append(s.values(), s.tenant.values(from.relation)...) {
 		columns, list = append(columns, v.column), append(list, v.sql)
 	}
 	order := ""
@@ -216,10 +221,10 @@ func (s *captureScript) create() string {
 		"{truncated_rows}", truncated,
 		"{function}", s.table.functionName(),
 		"{corrections}", s.corrections(),
-		"{inserted}", s.events(source{"", "new_rows", "new_rows", created}, direct),
-		"{updated}", s.events(source{"", "old_rows", "new_rows", updated}, direct),
-		"{deleted}", s.events(source{"", "old_rows", "old_rows", removed}, direct),
-		"{truncated}", pgquote.Dollar("events", s.events(source{variables, `"truncated rows"`, `"truncated rows"`, removed}, direct)),
+		"{inserted}", s.events(source{"", "TG_RELID", "new_rows", "new_rows", created}, direct),
+		"{updated}", s.events(source{"", "TG_RELID", "old_rows", "new_rows", updated}, direct),
+		"{deleted}", s.events(source{"", "TG_RELID", "old_rows", "old_rows", removed}, direct),
+		"{truncated}", pgquote.Dollar("events", s.events(source{variables, "$5", `"truncated rows"`, `"truncated rows"`, removed}, direct)),
 	).Replace(captureSQL)
 	function := s.table.functionName()
 	return s.missing +
@@ -260,7 +265,7 @@ func (t *table) removeSQL() string {
 
 // check returns a statement that fails if the table's values do not fit into the outbox, or if the table's owner may not write it.
 func (s *captureScript) check() string {
-	from := source{strings.NewReplacer("$1", "''", "$2", "''", "$3", "''", "$4", "''").Replace(variables), s.table.ident(), s.table.ident(), removed}
+	from := source{strings.NewReplacer("$1", "''", "$2", "''", "$3", "''", "$4", "''").Replace(variables), "0::oid", s.table.ident(), s.table.ident(), removed}
 	return "SET LOCAL ROLE " + pgquote.Ident(s.table.owner) + "; EXPLAIN " + s.events(from, direct) + "; SET LOCAL role TO DEFAULT"
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/tidegate-cdc/tidegate/internal/pg/capture"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
 )
@@ -41,6 +42,10 @@ type tableColumn struct {
 	JSON    bool   // json, not jsonb
 	Type    string // schema.type
 	Equals  string // the equality operator of the primary key
+	// Generated means that no insert can set it.
+	Generated bool
+	// OfSchema is its default if that depends on current_schema(), else "".
+	OfSchema string
 }
 
 func (t *table) ident() string { return pgquote.Ident(t.schema, t.relation) }
@@ -127,7 +132,8 @@ SELECT a.attname, coalesce(array_position((i.indkey::int2[])[0:i.indnkeyatts - 1
        coalesce((SELECT format('OPERATOR(%s.%s)', o.oprnamespace::regnamespace, o.oprname) FROM pg_opclass k
                    JOIN pg_amop ON amopfamily = k.opcfamily AND amoplefttype = k.opcintype AND amoprighttype = k.opcintype AND amopstrategy = 3
                    JOIN pg_operator o ON o.oid = amopopr
-                  WHERE k.oid = i.indclass[array_position(i.indkey::int2[], a.attnum)]), '=')
+                  WHERE k.oid = i.indclass[array_position(i.indkey::int2[], a.attnum)]), '='),
+       a.attgenerated <> '' OR a.attidentity = 'a', coalesce(` + capture.DefaultOfSchema + `, '')
   FROM pg_attribute a
   JOIN pg_type own ON own.oid = a.atttypid
   JOIN pg_type t ON t.oid = coalesce(nullif(own.typbasetype, 0), own.oid)

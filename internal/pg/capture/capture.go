@@ -26,6 +26,8 @@ type Installed struct {
 	Current  bool   // false: an earlier release wrote it
 	OldPlace bool   // it calls tidegate.place, which knows only one point of a feature
 	Replaced bool   // another table has the name MadeFor now
+
+	body string
 }
 
 const listQuery = `
@@ -57,6 +59,7 @@ func List(ctx context.Context, db *pgx.Conn) ([]Installed, error) {
 		var body string
 		err = row.Scan(&c.Function, &c.MadeFor, &c.Table, &c.Enabled, &body, &c.Current, &c.Replaced)
 		c.Current = c.Current && strings.Contains(body, "-- capture revision ")
+		c.body = body
 		c.OldPlace = strings.Contains(body, "tidegate.place(")
 		if m := insert.FindStringSubmatch(body); m != nil {
 			c.Outbox, c.Features = strings.ReplaceAll(m[1]+"."+m[2], `""`, `"`), m[3] != ""

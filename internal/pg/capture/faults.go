@@ -22,10 +22,14 @@ func Again(table string) string {
 	return "run tidegate migrate capture " + shquote.Word(table) + " with the options of the first run"
 }
 
-// Broken returns the captures that have ended, or whose events are taken for those of another table. layers has the configured outboxes,
+// Broken returns the captures that have ended, or whose events are taken for those of another table or tenant. layers has the configured outboxes,
 // each with its table of features or "". Captures into other outboxes are left out. all is the result of List. A capture has at most one fault.
 // One that has ended has none for that if its table's name was captured again.
 func Broken(ctx context.Context, db *pgx.Conn, all []Installed, layers map[string]string) (faults []Fault, err error) {
+	tenants, err := tenantColumns(ctx, db, all)
+	if err != nil {
+		return nil, err
+	}
 	for _, c := range all {
 		layer, ours := layers[c.Outbox]
 		renewed := slices.ContainsFunc(all, func(other Installed) bool { return other.Table == c.MadeFor })
@@ -43,6 +47,10 @@ func Broken(ctx context.Context, db *pgx.Conn, all []Installed, layers map[strin
 			})
 		case !c.Enabled:
 			faults = append(faults, Fault{c.Table, "a capture trigger is disabled or missing", Again(c.Table)})
+		case tenants[c.Outbox] != "" && !c.writesTenant(tenants[c.Outbox]):
+			faults = append(faults, Fault{
+				c.Table, "the capture is older than the default of " + c.Outbox + "." + tenants[c.Outbox] + ", so its events get the tenant pg_catalog", Again(c.Table),
+			})
 		case c.Features && layer != "" && layer != c.Table:
 			var view bool // which may show the captured table
 			if err := db.QueryRow(ctx, "SELECT EXISTS (SELECT FROM pg_views WHERE schemaname || '.' || viewname = $1)", layer).Scan(&view); err != nil {
