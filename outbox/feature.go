@@ -17,6 +17,10 @@ type Feature struct {
 	ID            any    // the feature's id; a change that creates the feature has to set it
 	Type          string // what happens, such as "created", "moved" or "removed"
 	SchemaVersion int    // of the event; 0: 2
+
+	// Tenant is needed if tenants share the features table, whose key is then the tenant and the id, in this order. The event's feature_id
+	// becomes an array such as {acme,12}, and the tenant is also written to the outbox's column of the same name.
+	Tenant any
 }
 
 // Features names the features table and its outbox. The zero value is public.features with public.feature_outbox, as `tidegate migrate
@@ -27,6 +31,7 @@ type Features struct {
 	ID       string // the id's column; empty: id
 	Version  string // the version's column; empty: version
 	Geometry string // the geometry's column; empty: geom
+	Tenant   string // the tenant's column; empty: tenant if Feature.Tenant is set, otherwise none
 
 	Resolution int  // of the H3 cell, 1 to 15, as outboxes[].h3_resolution; 0: 8
 	Centroid   bool // the cell is that of the centroid, as with outboxes[].h3_point: centroid, and not of a point on the surface
@@ -53,7 +58,12 @@ func (f Features) Write(ctx context.Context, tx any, feature *Feature, change fu
 	f = Features{
 		Table: cmp.Or(f.Table, "public.features"), Outbox: cmp.Or(f.Outbox, "public.feature_outbox"),
 		ID: cmp.Or(f.ID, "id"), Version: cmp.Or(f.Version, "version"), Geometry: cmp.Or(f.Geometry, "geom"),
-		Resolution: cmp.Or(f.Resolution, 8), Centroid: f.Centroid,
+		Tenant: f.Tenant, Resolution: cmp.Or(f.Resolution, 8), Centroid: f.Centroid,
+	}
+	if feature.Tenant != nil {
+		f.Tenant = cmp.Or(f.Tenant, "tenant")
+	} else if f.Tenant != "" {
+		return fmt.Errorf("write event %q of feature %v: tenants share %s, so Feature.Tenant must be set", feature.Type, feature.ID, f.Table)
 	}
 	t, err := transactionOf(tx)
 	if err == nil {
@@ -77,7 +87,7 @@ func (f Features) Write(ctx context.Context, tx any, feature *Feature, change fu
 // around runs change and returns the feature's state before and after it. While change runs, capture triggers write no events.
 func (f Features) around(ctx context.Context, t transaction, feature *Feature, change func() error) (before, after state, err error) {
 	query := f.query()
-	before, err = f.read(ctx, t, query, feature.ID, nil)
+	before, err = f.read(ctx, t, query, feature, nil)
 	if err != nil {
 		return before, after, fmt.Errorf("read feature %v of %s: %w", feature.ID, f.Table, err)
 	}
@@ -94,7 +104,7 @@ func (f Features) around(ctx context.Context, t transaction, feature *Feature, c
 	if err := change(); err != nil {
 		return before, after, err
 	}
-	after, err = f.read(ctx, t, query, feature.ID, before.announced)
+	after, err = f.read(ctx, t, query, feature, before.announced)
 	if err != nil {
 		return before, after, fmt.Errorf("read feature %v of %s: %w", feature.ID, f.Table, err)
 	}
@@ -106,13 +116,31 @@ func (f Features) around(ctx context.Context, t transaction, feature *Feature, c
 type state struct {
 	announced string   // the setting tidegate.announced, as it was
 	version   *string  // nil: there is no such feature
+	key       *string  // the tenant and the id as an array; nil without a tenant
 	place     *string  // reference system, point and box as float8[]; nil if it has none
 	lon, lat  *float64 // of the point; nil if it has none, or if only the bridge can compute it
 }
 
-func (f Features) read(ctx context.Context, t transaction, query string, id, announced any) (s state, err error) {
+// is returns the condition for the feature whose id is $1, and whose tenant, if it has one, is the given parameter.
+func (f Features) is(tenant string) string {
+	if f.Tenant == "" {
+		return quote(f.ID) + " = $1"
+	}
+	return quote(f.ID) + " = $1 AND " + quote(f.Tenant) + " = " + tenant
+}
+
+// withTenant returns the arguments of a statement, and after them the tenant if the feature has one.
+func (feature *Feature) withTenant(args ...any) []any {
+	if feature.Tenant != nil {
+		return append(args, feature.Tenant)
+	}
+	return args
+}
+
+func (f Features) read(ctx context.Context, t transaction, query string, feature *Feature, announced any) (s state, err error) {
 	var refine *bool
-	if err := t.row(ctx, query, id, announced).Scan(&s.announced, new(string), &s.version, &s.place, &s.lon, &s.lat, &refine); err != nil || refine == nil || !*refine {
+	err = t.row(ctx, query, feature.withTenant(feature.ID, announced)...).Scan(&s.announced, new(string), &s.version, &s.key, &s.place, &s.lon, &s.lat, &refine)
+	if err != nil || refine == nil || !*refine {
 		return s, err
 	}
 	// Only the bridge can compute the point of a place with more than nine elements. Otherwise seven are enough, which every release can read.
@@ -122,9 +150,9 @@ func (f Features) read(ctx context.Context, t transaction, query string, id, ann
 	}
 	query = fmt.Sprintf(`SELECT (CASE WHEN point IS NULL THEN place ELSE place[1] || point || place[4:7] END)::text, point[1], point[2]
   FROM (SELECT place, CASE WHEN place[1] = 4326 AND cardinality(place) = 9 THEN place[%d:%d] END AS point
-          FROM (SELECT tidegate.previous_place(%s::geometry) AS place FROM %s WHERE %s = $1 OFFSET 0) AS feature) AS placed`,
-		x, x+1, quote(f.Geometry), quote(f.Table), quote(f.ID))
-	err = t.row(ctx, query, id).Scan(&s.place, &s.lon, &s.lat)
+          FROM (SELECT tidegate.previous_place(%s::geometry) AS place FROM %s WHERE %s OFFSET 0) AS feature) AS placed`,
+		x, x+1, quote(f.Geometry), quote(f.Table), f.is("$2"))
+	err = t.row(ctx, query, feature.withTenant(feature.ID)...).Scan(&s.place, &s.lon, &s.lat)
 	return s, err
 }
 
@@ -140,17 +168,21 @@ func (f Features) query() string {
 	if f.Centroid {
 		point = "ST_Centroid"
 	}
-	return strings.NewReplacer("{table}", quote(f.Table), "{name}", pgquote.Literal(quote(f.Table)), "{id}", quote(f.ID),
+	key := "NULL::text"
+	if f.Tenant != "" {
+		key = "ARRAY[" + quote(f.Tenant) + "::text, " + quote(f.ID) + "::text]::text"
+	}
+	return strings.NewReplacer("{table}", quote(f.Table), "{name}", pgquote.Literal(quote(f.Table)), "{is}", f.is("$3"), "{key}", key,
 		"{version}", quote(f.Version), "{geom}", quote(f.Geometry), "{point}", point).Replace(`
 SELECT announced, set_config('tidegate.announced', coalesce($2::text, concat_ws(',', nullif(announced, ''),
            (SELECT nspname || '.' || relname FROM pg_catalog.pg_class AS c JOIN pg_catalog.pg_namespace AS n ON n.oid = relnamespace
              WHERE c.oid = {name}::regclass))), true),
-       version, place::text, ST_X(degrees), ST_Y(degrees),
+       version, key, place::text, ST_X(degrees), ST_Y(degrees),
        CASE WHEN NOT plain THEN EXISTS (SELECT FROM pg_catalog.pg_proc AS p JOIN pg_catalog.pg_namespace AS n ON n.oid = pronamespace
             WHERE nspname = 'tidegate' AND proname = 'previous_place' AND has_schema_privilege(n.oid, 'USAGE') AND has_function_privilege(p.oid, 'EXECUTE')) END
   FROM (SELECT coalesce(current_setting('tidegate.announced', true), '') AS announced OFFSET 0) AS setting
   LEFT JOIN (
-       SELECT version, CASE WHEN width + height < 'Infinity' THEN
+       SELECT version, key, CASE WHEN width + height < 'Infinity' THEN
                        ARRAY[ST_SRID(geom), coalesce(ST_X(point), ST_XMin(geom) + width / 2), coalesce(ST_Y(point), ST_YMin(geom) + height / 2),
                              ST_XMin(geom), ST_YMin(geom), ST_XMax(geom), ST_YMax(geom)] END AS place,
               CASE WHEN $2::text IS NOT NULL AND width + height < 'Infinity' AND (width <= 180 OR ST_SRID(geom) <> 4326)
@@ -159,7 +191,7 @@ SELECT announced, set_config('tidegate.announced', coalesce($2::text, concat_ws(
                   AND width <= 180 AND ST_XMin(geom) >= -180 AND ST_XMax(geom) <= 180 AS plain
          FROM (SELECT *, ST_XMax(geom) - ST_XMin(geom) AS width, ST_YMax(geom) - ST_YMin(geom) AS height,
                       {point}(ST_CollectionExtract(geom, ST_Dimension(geom) + 1)) AS point
-                 FROM (SELECT coalesce({version}::text, '') AS version, {geom}::geometry AS geom FROM {table} WHERE {id} = $1 FOR NO KEY UPDATE) AS feature
+                 FROM (SELECT coalesce({version}::text, '') AS version, {key} AS key, {geom}::geometry AS geom FROM {table} WHERE {is} FOR NO KEY UPDATE) AS feature
                OFFSET 0) AS measured
        OFFSET 0) AS found ON true`)
 }
@@ -183,8 +215,13 @@ func (f Features) insert(ctx context.Context, t transaction, feature *Feature, b
 	if before.place != nil && (after.place == nil || *after.place != *before.place) {
 		previous = *before.place
 	}
-	return t.exec(ctx, "INSERT INTO "+quote(f.Outbox)+` (feature_id, feature_version, event_type, routing_key, schema_version, previous_place)
-		VALUES ($1, $2, convert_from($3, 'UTF8'), $4, $5, $6)`, feature.ID, version, []byte(feature.Type), key, cmp.Or(feature.SchemaVersion, 2), previous)
+	id, columns, values := feature.ID, "", ""
+	if f.Tenant != "" {
+		id, columns, values = *cmp.Or(after.key, before.key), ", "+quote(f.Tenant), ", $7"
+	}
+	return t.exec(ctx, "INSERT INTO "+quote(f.Outbox)+` (feature_id, feature_version, event_type, routing_key, schema_version, previous_place`+columns+`)
+		VALUES ($1, $2, convert_from($3, 'UTF8'), $4, $5, $6`+values+")",
+		feature.withTenant(id, version, []byte(feature.Type), key, cmp.Or(feature.SchemaVersion, 2), previous)...)
 }
 
 // raised reports whether a version has grown. Versions that are no numbers, such as timestamps, only have to differ.

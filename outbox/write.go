@@ -50,7 +50,7 @@ type Outbox struct {
 
 // Write inserts events into public.outbox, in the given order and in one round trip. tx is the transaction in which the application
 // changes its data: a pgx.Tx, a *sql.Tx, a type that embeds one of them, or the *gorm.DB of a transaction.
-// The trace context of ctx is stored with the events.
+// The trace context of ctx is stored with the events. Other columns get their defaults, such as a tenant from current_schema().
 //
 // An event that could never be published is refused before anything is sent to the database. The transaction can then continue.
 // A character that the database's encoding lacks makes the transaction fail.
