@@ -102,6 +102,13 @@ func (g *guess) checkVersion(ctx context.Context, table *evidence.Table) error {
 		return nil
 	}
 	n, err := g.numbering(ctx, table, g.version)
+	if tenant := g.tenant(); tenant != nil && n.Falls+n.Stays > 0 && err == nil {
+		own, err := g.numbering(ctx, table, g.version, tenant.Name)
+		if err != nil {
+			return err
+		}
+		g.Tenants.version = ownVersion(g.version.Name, n, own)
+	}
 
 	const skips = "consumers skip an event with a lower version"
 	name := g.version.Name
@@ -109,6 +116,7 @@ func (g *guess) checkVersion(ctx context.Context, table *evidence.Table) error {
 	switch {
 	case n.Doubt() != "":
 		g.note("Column " + name + " is not published as the aggregate's version, because " + n.Doubt() + ".")
+		g.Tenants.versionNote = g.Notes[len(g.Notes)-1]
 		g.version, g.Keys["columns.version"] = nil, ""
 	case n.Falls > 0:
 		g.ask(config.Question{
@@ -148,11 +156,12 @@ func (g *guess) checkSeq(ctx context.Context, table *evidence.Table) error {
 	return nil
 }
 
-func (g *guess) numbering(ctx context.Context, table *evidence.Table, c *column) (evidence.Numbering, error) {
+// numbering samples a column. within names further columns of the aggregate.
+func (g *guess) numbering(ctx context.Context, table *evidence.Table, c *column, within ...string) (evidence.Numbering, error) {
 	if !g.t.isReadable() {
 		return evidence.Numbering{}, nil
 	}
-	return table.Numbering(ctx, c.Name, evidence.Aggregate{Type: g.aggregateType.name(), ID: g.aggregateID.name(), Created: g.created.name()})
+	return table.Numbering(ctx, c.Name, evidence.Aggregate{Type: g.aggregateType.name(), ID: g.aggregateID.name(), Created: g.created.name(), Within: within})
 }
 
 // checkTurnover is for a table whose application deletes each row at once, as is usual with Debezium.

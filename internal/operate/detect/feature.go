@@ -37,6 +37,7 @@ func (g *guess) asFeature(all []*relation) bool {
 		g.created = t.column(c.CreatedAt)
 		g.version = t.column(c.FeatureVersion)
 		g.setFeature(c, *features)
+		g.findTenantsOfFeatures()
 		askFeatures(&g.Find, g.t, id, all)
 		if t.column("previous_place") == nil && t.column("previous_routing_key") == nil {
 			g.note("A feature that moves or is deleted sends no message to its old area. tidegate doctor prints the fix.")
@@ -244,8 +245,10 @@ func partialFeature(t *relation, id *column) config.Feature {
 			f.ID = []string{c.Name}
 		}
 	}
-	if id.Array && f.ID == nil {
-		f.ID = t.key()
+	key := t.key()
+	ofTenants := len(key) > 1 && isAmong(key[0], tenantNames)
+	if f.ID == nil && (id.Array || id.isText() && ofTenants) {
+		f.ID = key
 	}
 	return f
 }

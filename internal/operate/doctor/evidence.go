@@ -105,6 +105,9 @@ func (m *mappingCheck) numbering(ctx context.Context, column string) (evidence.N
 	}
 
 	a := evidence.Aggregate{Type: m.column("aggregate_type"), ID: m.column("aggregate_id"), Created: m.table.CreatedName()}
+	if columns := m.table.Binding.Field("aggregate_id").Columns; len(columns) > 0 {
+		a.ID, a.Within = columns[len(columns)-1], columns[:len(columns)-1]
+	}
 	typeIsInside := a.Type == "" && m.table.Has(m.table.Binding.Field("aggregate_type").Column)
 	if a.ID == "" || typeIsInside {
 		return evidence.Numbering{}, nil

@@ -52,7 +52,11 @@ func (n Numbering) Doubt() string {
 }
 
 // Aggregate names the columns that tell a row's aggregate and its time. Only ID is required.
-type Aggregate struct{ Type, ID, Created string }
+type Aggregate struct {
+	Type, ID, Created string
+	// Within holds further columns of the id, such as a tenant.
+	Within []string
+}
 
 // sampledRow holds the value of the checked column, and what shows when its row was written.
 type sampledRow struct {
@@ -72,7 +76,7 @@ const maxTimeLag = 60e6
 // Numbering samples an integer column.
 func (t *Table) Numbering(ctx context.Context, column string, a Aggregate) (Numbering, error) {
 	values := []string{
-		"ROW(" + outboxsql.Column(a.Type) + ", " + outboxsql.Column(a.ID) + ")::text AS aggregate",
+		"ROW(" + outboxsql.List(append([]string{a.Type, a.ID}, a.Within...), outboxsql.Column) + ")::text AS aggregate",
 		outboxsql.Column(column) + " AS number",
 		outboxsql.Column(t.counter) + "::bigint AS counter",
 		t.microseconds(a.Created) + " AS time",

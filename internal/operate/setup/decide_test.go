@@ -157,7 +157,9 @@ func TestSourceKind(t *testing.T) {
 func TestOnlyANewSourceBeginsToSeparateTenants(t *testing.T) {
 	const subject = "outbox.{column:tenant}.{aggregate_type}.{column:aggregate_id}"
 	const separated, shared = "each tenant has its own aggregates", "its tenants share aggregates"
-	tenants := outbox(func(f *detect.Find) { f.Tenants = detect.Tenants{Column: "tenant", Subject: subject} })
+	tenants := outbox(func(f *detect.Find) {
+		f.Tenants = detect.Tenants{Column: "tenant", Subject: subject, Filter: "outbox.*.*.*"}
+	})
 	stream := func(subject string) change { return func(in *input) { in.NATS.Subjects = []string{subject} } }
 
 	check(t, []rule{

@@ -11,7 +11,6 @@ import (
 // The subjects that a stream gets for a template.
 const (
 	ofDefault  = "outbox.*.*"
-	ofTenants  = "outbox.*.*.*"
 	ofOneToken = "outbox.*"
 	ofAnyDepth = "outbox.>"
 )
@@ -42,7 +41,7 @@ func (d *decision) separatesTenants(outbox *detect.Find) bool {
 	case d.facts.Former.Kind != "":
 		return d.facts.Former.Subjects[outbox.Table] == outbox.Tenants.Subject
 	case len(taken) > 0:
-		return slices.Contains(taken, ofTenants)
+		return slices.Contains(taken, outbox.Tenants.Filter)
 	}
 	return !outbox.Published
 }
