@@ -45,19 +45,6 @@ func appendKeyValue(dst []byte, ev *event.Event, name string) (_ []byte, found b
 	return dst, false
 }
 
-// elementOf returns the value at an index, from 0, of an aggregate id of several columns. It is empty for NULL.
-func elementOf(id []byte, at int) []byte {
-	var item []byte
-	rest := bytes.TrimPrefix(id, []byte("{"))
-	for range at + 1 {
-		item, rest, _ = cutItem(rest, false)
-	}
-	if string(item) == "NULL" {
-		return nil
-	}
-	return appendUnquoted(nil, item)
-}
-
 // cutItem returns the first item of a JSON object or a PostgreSQL array, whose opening brace is cut off. more reports whether another
 // item follows.
 func cutItem(list []byte, isJSON bool) (item, rest []byte, more bool) {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/geometry"
+	"github.com/tidegate-cdc/tidegate/internal/text/pgarray"
 )
 
 // DefaultMaxSubject is the longest subject, in bytes, that fits into NATS's default control line of 4,096 bytes
@@ -167,7 +168,7 @@ func (r *Route) filterOf(typ, id string, idHash uint64) string {
 		case e.token == aggregateID:
 			elements[i].text = string(e.appendValue(nil, []byte(id)))
 		case e.token == column && at >= 0 && !e.orType:
-			elements[i].text = string(e.appendValue(nil, elementOf([]byte(id), at)))
+			elements[i].text = string(e.appendValue(nil, []byte(pgarray.Element(id, at))))
 		case e.token == partition:
 			elements[i].text = strconv.FormatUint(idHash%e.modulo, 10)
 		default:

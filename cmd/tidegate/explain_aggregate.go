@@ -134,7 +134,7 @@ func noEvents(h *explain.History) error {
 		hint = "check the type and the id, or search everything: tidegate explain --full --timeout 10m --aggregate " + shquote.Word(h.Aggregate)
 	}
 	if len(h.Similar) > 0 {
-		hint = "an aggregate of another type has this id: tidegate explain --aggregate " + shquote.Word(h.Similar[0])
+		hint = "a similar aggregate has events: tidegate explain --aggregate " + shquote.Word(h.Similar[0])
 	}
 	return &exitcode.Error{Code: exitcode.Found, Err: fmt.Errorf("explain aggregate %s: no event found", h.Aggregate), Hint: hint}
 }

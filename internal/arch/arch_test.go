@@ -158,7 +158,7 @@ var private = map[string][]string{
 	},
 	"outbox": {"internal/pg/pgquote", "internal/geometry"},
 	"event":  {"internal/text/jsonpath", "internal/text/pgarray", "internal/text/wildcard", "github.com/jackc/pgx/v5/pgtype"},
-	"router": {"internal/geometry"},
+	"router": {"internal/geometry", "internal/text/pgarray"},
 	"area":   {"internal/geometry"},
 
 	"internal/pg/pgrole":    {},

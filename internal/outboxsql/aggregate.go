@@ -1,12 +1,17 @@
 package outboxsql
 
 import (
+	"cmp"
 	"iter"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/jackc/pgx/v5/pgtype"
+
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/text/pgarray"
 )
 
 // Partitions is the number of partitions into which polling divides an outbox. Indexes contain it, and indexes and parked rows contain
@@ -163,7 +168,12 @@ func (a Aggregate) IsNamed(name string) (condition string, exact bool) {
 }
 
 // HasID returns a condition that the rows of all aggregates with an id meet, whatever their type. Others may meet it too.
+// If the id has several columns, so do the rows whose last column has it, whatever their tenant.
 func (a Aggregate) HasID(id string) string {
+	if columns := a.id.Columns; len(columns) > 0 {
+		last := columns[len(columns)-1]
+		return Or(a.hasElements(columns, id), cmp.Or(a.indexable(last, id), "concat("+Column(last)+") = "+Literal(id)))
+	}
 	return a.hasValue(a.id, id, "")
 }
 
@@ -184,7 +194,7 @@ func (a Aggregate) hasValue(f event.Field, value, cast string) string {
 	case !whole(f):
 		return "true"
 	case len(f.Columns) > 0:
-		return composite(f.Columns) + " = " + Literal(value)
+		return a.hasElements(f.Columns, value)
 	case f.Column == "":
 		return strconv.FormatBool(f.Value == value)
 	case f.Default != nil && *f.Default == value:
@@ -193,4 +203,30 @@ func (a Aggregate) hasValue(f event.Field, value, cast string) string {
 		return Column(f.Column) + cast + " = " + Literal(value)
 	}
 	return a.types.equals(f.Column, Literal(value))
+}
+
+// hasElements returns the condition that an id of several columns has a value. The first term decides, and the others let an index help.
+func (a Aggregate) hasElements(columns []string, value string) string {
+	terms := []string{composite(columns) + " = " + Literal(value)}
+	for i, column := range columns {
+		if term := a.indexable(column, pgarray.Element(value, i)); term != "" {
+			terms = append(terms, term)
+		}
+	}
+	return And(terms...)
+}
+
+var uuidText = regexp.MustCompile(`^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$`)
+
+// indexable returns the condition that a column has a text, in a form that an index supports and that cannot fail, or "" if there is none.
+func (a Aggregate) indexable(column, text string) string {
+	n, err := strconv.ParseInt(text, 10, 64)
+	switch oid := a.types.of(column); {
+	case text == "": // it may stand for NULL
+	case oid == pgtype.TextOID, oid == pgtype.VarcharOID, oid == pgtype.UUIDOID && uuidText.MatchString(text):
+		return Column(column) + " = " + Literal(text)
+	case isInteger(oid) && err == nil:
+		return Column(column) + " = " + strconv.FormatInt(n, 10)
+	}
+	return ""
 }

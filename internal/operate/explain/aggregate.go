@@ -28,7 +28,7 @@ type History struct {
 	Searched, NotSearched []string
 	// Bounded is set if a search without Bounds would read more.
 	Bounded bool
-	// Similar names some aggregates with the same id and another type, if there are no Events.
+	// Similar names some aggregates with the same id and another type, or with a tenant before it, if there are no Events.
 	Similar []string
 	Notes   []string
 	Unseen  []consumers.Unseen

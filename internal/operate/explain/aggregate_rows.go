@@ -13,6 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/text/pgarray"
 )
 
 // readRows returns the aggregate's rows in an outbox, or nil if all its aggregates are of another type.
@@ -119,10 +120,12 @@ func (t *tracing) findSimilar(ctx context.Context) {
 	}
 }
 
-// noteSimilar remembers an aggregate if only its type differs from the one that is searched.
+// noteSimilar remembers an aggregate if only its type differs from the one that is searched, or if that lacks the tenant.
 func (t *tracing) noteSimilar(typ, id string) {
 	const most = 5
-	if id != t.id || typ == t.typ || len(t.out.Similar) == most {
+	parts := pgarray.Elements(id)
+	similar := id == t.id && typ != t.typ || len(parts) > 1 && parts[len(parts)-1] == t.id
+	if !similar || len(t.out.Similar) == most {
 		return
 	}
 	if name := typ + "/" + id; !slices.Contains(t.out.Similar, name) {
