@@ -18,13 +18,17 @@ import (
 const (
 	mark       = "\x00x"
 	markInJSON = `\u0000x`
-	replaced   = `\ufffd` // what encoding/json writes for such a byte; it writes the character U+FFFD itself without an escape
+	// encoding/json writes such a byte as replacement, like the character itself. Before Go 1.27, and with GOEXPERIMENT=nojsonv2, it
+	// writes escapedReplacement.
+	replacement        = "\uFFFD"
+	escapedReplacement = `\ufffd`
 )
 
 // Marshal is json.Marshal. It does not reach the strings of a type that encodes its unexported fields itself.
 func Marshal(v any) ([]byte, error) {
 	data, err := json.Marshal(v)
-	if err != nil || !bytes.Contains(data, []byte(replaced)) && !bytes.Contains(data, []byte(markInJSON)) {
+	has := func(s string) bool { return bytes.Contains(data, []byte(s)) }
+	if err != nil || !has(replacement) && !has(escapedReplacement) && !has(markInJSON) {
 		return data, err
 	}
 	return json.Marshal(rewritten(reflect.ValueOf(v), escape).Interface())
@@ -39,13 +43,13 @@ func Unmarshal(data []byte, v any) error {
 	return err
 }
 
-// WasDamaged reports whether json.Marshal has replaced bytes when it wrote data. That no longer shows once data was read and written again.
+// WasDamaged reports whether json.Marshal, before Go 1.27, has replaced bytes when it wrote data. That no longer shows once data was read and written again.
 func WasDamaged(data []byte) bool {
-	return bytes.Contains(bytes.ReplaceAll(data, []byte(`\\`), nil), []byte(replaced))
+	return bytes.Contains(bytes.ReplaceAll(data, []byte(`\\`), nil), []byte(escapedReplacement))
 }
 
 // MayBeDamaged reports whether json.Marshal may have replaced bytes of a string that was read from stored state.
-func MayBeDamaged(s string) bool { return strings.Contains(s, "\uFFFD") }
+func MayBeDamaged(s string) bool { return strings.Contains(s, replacement) }
 
 // Matches reports whether stored is s, or what json.Marshal has left of s.
 func Matches(s, stored string) bool { return s == stored || string([]rune(s)) == stored }

@@ -44,10 +44,10 @@ func FuzzStringsComeBackUnchanged(f *testing.F) {
 }
 
 func TestWhatEncodingJSONHasStoredIsRecognised(t *testing.T) {
-	for s, damaged := range map[string]bool{"Gr\xf6\xdfe": true, "Größe": false, `\ufffd`: false} {
-		data, err := json.Marshal(s)
+	for s, text := range map[string]string{"Gr\xf6\xdfe": `"Gr\ufffd\ufffde"`, "Größe": `"Größe"`, `\ufffd`: `"\\ufffd"`} {
+		data, damaged := []byte(text), !utf8.ValidString(s)
 		var stored string
-		if err != nil || Unmarshal(data, &stored) != nil {
+		if err := Unmarshal(data, &stored); err != nil {
 			t.Fatalf("%q is stored as %s: %v", s, data, err)
 		}
 		if WasDamaged(data) != damaged || MayBeDamaged(stored) != damaged || !Matches(s, stored) || Matches(s+"2", stored) {
