@@ -1,7 +1,9 @@
 package polled
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -21,19 +23,55 @@ type Counter struct {
 	turnovers map[string]turnover
 }
 
-// CountSource is Count for all outboxes of a source. It reads their definitions each time, because they may have changed.
-func (c *Counter) CountSource(ctx context.Context, sql *pgx.Conn, src *source.Source) (slotmonitor.Backlog, error) {
+// CountSource adds up the backlogs of a source's outboxes. It reads their definitions each time, because they may have changed.
+// sql must not be in a transaction.
+//
+// It skips an outbox that is locked or cannot be read (see Sum.Skip), and returns the error of the first such one as unread.
+func (c *Counter) CountSource(ctx context.Context, sql *pgx.Conn, src *source.Source) (all slotmonitor.Backlog, unread, err error) {
 	described, err := src.Describe(ctx, sql)
 	if err != nil {
-		return slotmonitor.Backlog{}, err
+		return all, nil, err
 	}
-	tables := make([]Table, len(src.Outboxes))
-	for i, o := range src.Outboxes {
-		if tables[i], _, err = Open(ctx, sql, described, o); err != nil {
-			return slotmonitor.Backlog{}, err
+
+	var (
+		sum Sum
+		// One migration often locks many outboxes, and only the first is waited for.
+		locked  map[string]bool
+		timeout error
+	)
+	for _, o := range src.Outboxes {
+		failure := timeout
+		if !locked[o.Table.Name] {
+			failure = c.addAlone(ctx, sql, described, o, &sum)
 		}
+		switch {
+		case failure == nil:
+			continue
+		case ctx.Err() != nil, sql.IsClosed():
+			return all, nil, failure
+		case pgsession.IsLockTimeout(failure) && timeout == nil:
+			timeout = failure
+			if locked, err = outboxsql.Locked(ctx, sql, src.OutboxNames()); err != nil {
+				return all, nil, err
+			}
+		}
+		failure = fmt.Errorf("count rows of %s: %w", o.Table.Name, failure)
+		sum.Skip(failure.Error(), 0)
+		unread = cmp.Or(unread, failure)
 	}
-	return c.Count(ctx, sql, tables)
+	all, err = c.Total(ctx, sql, &sum)
+	return all, unread, err
+}
+
+// addAlone is Add in a transaction of its own, which waits only briefly for a lock. Otherwise a lock would look like a silent server.
+func (c *Counter) addAlone(ctx context.Context, sql *pgx.Conn, described source.Described, o *source.Outbox, sum *Sum) error {
+	return pgx.BeginTxFunc(ctx, sql, pgx.TxOptions{BeginQuery: "BEGIN; SET LOCAL lock_timeout = '1s'"}, func(pgx.Tx) error {
+		t, _, err := Open(ctx, sql, described, o)
+		if err != nil {
+			return err
+		}
+		return c.Add(ctx, sql, t, sum)
+	})
 }
 
 // Unpublished counts the unpublished rows of a source's outboxes once, also those that are not due. It leaves out an outbox that cannot be
@@ -99,18 +137,7 @@ func countNotDue(ctx context.Context, sql *pgx.Conn, tables []Table, all *slotmo
 	return nil
 }
 
-// Count adds up the backlogs of the tables.
-func (c *Counter) Count(ctx context.Context, sql *pgx.Conn, tables []Table) (slotmonitor.Backlog, error) {
-	var sum Sum
-	for _, t := range tables {
-		if err := c.Add(ctx, sql, t, &sum); err != nil {
-			return sum.backlog, err
-		}
-	}
-	return c.Total(ctx, sql, &sum)
-}
-
-// Sum is a count that is under way, for a caller that handles the error of each table itself.
+// Sum is a count that is under way.
 type Sum struct {
 	backlog slotmonitor.Backlog
 	// dead counts the rows that wait for vacuum.

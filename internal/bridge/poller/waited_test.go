@@ -34,7 +34,8 @@ func TestBackdatedRowsHaveWaitedOnlySinceTheEarlierOnesWerePending(t *testing.T)
 				{"UPDATE outbox SET published_at = now(); " + insert, true},
 			} {
 				testkit.Exec(t, e.URL, step.statement)
-				got, err := counter.CountSource(t.Context(), sql, src)
+				got, unread, err := counter.CountSource(t.Context(), sql, src)
+				noError(t, unread)
 				noError(t, err)
 				if keepsUp := got.LongestWait() < 3600; got.Age < 7200 || keepsUp != step.keepsUp {
 					t.Errorf("after %s: %+v", step.statement, got)

@@ -44,7 +44,7 @@ func (s *Service) showWaitingPoller(ctx context.Context) {
 		if err := sql.Ping(ctx); err != nil || !count {
 			return err
 		}
-		backlog, err := counter.CountSource(ctx, sql, src)
+		backlog, _, err := counter.CountSource(ctx, sql, src) // the backlog names an outbox that is left out
 		if err != nil {
 			failedAt = time.Now()
 			return err

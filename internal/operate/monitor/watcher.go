@@ -25,7 +25,7 @@ type Check struct {
 	Server *slotmonitor.Server
 	// Answer is nil if no bridge of this source has answered.
 	Answer *bridgestatus.Status
-	// Backlog is that of polled tables, or nil. BacklogErr says why the monitor could not count it.
+	// Backlog is that of polled tables, or nil. BacklogErr says why the monitor could not count it, or a part of it.
 	Backlog    *slotmonitor.Backlog
 	BacklogErr error
 }
@@ -115,7 +115,8 @@ func (w *watcher) observe(ctx context.Context, c Check) {
 	}
 }
 
-// count returns the backlog of the polled tables, for want of a bridge that reports it.
+// count returns the backlog of the polled tables, for want of a bridge that reports it. If only some cannot be read, it returns
+// the backlog of the others with the error.
 func (w *watcher) count(ctx context.Context) (*slotmonitor.Backlog, error) {
 	const timeout = 10 * time.Second
 	ctx, cancel := context.WithTimeout(ctx, timeout)
@@ -127,20 +128,9 @@ func (w *watcher) count(ctx context.Context) (*slotmonitor.Backlog, error) {
 	}
 	defer w.options.Shared.Return(conn)
 
-	tx, err := conn.Begin(ctx)
+	backlog, unread, err := w.counter.CountSource(ctx, conn, w.polled)
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = tx.Rollback(ctx) }() // A failure closes the connection.
-
-	// Otherwise a lock looks like a silent server.
-	if _, err := tx.Exec(ctx, "SET LOCAL lock_timeout = '1s'"); err != nil {
-		return nil, err
-	}
-
-	backlog, err := w.counter.CountSource(ctx, conn, w.polled)
-	if err != nil {
-		return nil, err
-	}
-	return &backlog, nil
+	return &backlog, unread
 }
