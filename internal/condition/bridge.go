@@ -39,12 +39,12 @@ func (f *Facts) bridge() (all []Finding) {
 	return all
 }
 
-// escalated returns the finding for a restriction. A polled outbox that is stopped may hide the age of its rows. So the time for which it has
+// escalated returns the finding for a restriction. A polled outbox that is stopped or locked may hide the age of its rows. So the time for which it has
 // been stopped takes the place of that age.
 func (f *Facts) escalated(p health.Problem) Finding {
 	found := restriction(p)
 	name, _ := nameOf(p)
-	isStopped := name == health.ProblemOutbox || name == health.ProblemForeign || name == health.ProblemMark
+	isStopped := name == health.ProblemOutbox || name == health.ProblemLock || name == health.ProblemForeign || name == health.ProblemMark
 	if isStopped && f.Config.Polls() && f.hasLastedTooLong(p) {
 		found.Level = slotmonitor.Critical
 	}

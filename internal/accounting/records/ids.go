@@ -88,6 +88,9 @@ func (all IDs) WereWritten() bool { return len(all.versions) > 0 }
 // Exist reports whether the source has an id record now. A damaged record counts, and a deleted one does not.
 func (all IDs) Exist() bool { return len(all.ByTable)+len(all.damaged) > 0 }
 
+// Has reports whether a table has an id record, which shows that the source has published it. A damaged record counts.
+func (all IDs) Has(table string) bool { return all.ByTable[table].Table != "" || all.damaged[table] != nil }
+
 // Of returns the id record of a table. If none is stored, the result has no Table.
 //
 // It returns an error if the table's record is damaged. It also does if the table has no record, and that of a table which is not

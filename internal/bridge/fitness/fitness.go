@@ -96,16 +96,28 @@ func (c *Checker) Standby(ctx context.Context, sql *pgx.Conn, conn *publish.Conn
 		return shared, err
 	}
 	src.LeaveOut(dropped)
-	return shared, checkLookups(ctx, src)
+	return shared, checkLookups(ctx, src, src.Outboxes)
 }
 
-// FirstRow returns a fault that a session does not notice while there is nothing to publish.
-func (c *Checker) FirstRow(ctx context.Context) error {
+// FirstRow returns a fault that a session does not notice while there is nothing to publish. It only logs the fault of an outbox
+// that mayFail names.
+func (c *Checker) FirstRow(ctx context.Context, log *slog.Logger, mayFail map[string]bool) error {
 	src, err := c.source()
 	if err != nil {
 		return err
 	}
-	return checkLookups(ctx, src)
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	for _, o := range src.Outboxes {
+		switch err := checkLookups(ctx, src, []*source.Outbox{o}); {
+		case err == nil:
+		case mayFail[o.Table.Name]:
+			log.Warn("the geometries of an outbox cannot be looked up", "table", o.Table.Name, "error", err, "hint", Hint(err))
+		default:
+			return err
+		}
+	}
+	return nil
 }
 
 // Hint returns what to do about the error of a check.

@@ -148,10 +148,10 @@ func (c *Checker) checkReplication(ctx context.Context, src *source.Source) erro
 const lookupTimeout = 2 * time.Second
 
 // checkLookups returns an error if PostgreSQL refuses the look-up of an outbox's geometries. An error without an exit code passes the check.
-func checkLookups(ctx context.Context, src *source.Source) error {
+func checkLookups(ctx context.Context, src *source.Source, outboxes []*source.Outbox) error {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
-	for _, o := range src.Outboxes {
+	for _, o := range outboxes {
 		if o.Features == nil || o.IsDropped() {
 			continue
 		}

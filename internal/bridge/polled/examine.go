@@ -136,7 +136,7 @@ func adviseIfMissing(o *source.Outbox, err error) error {
 	}
 	return &exitcode.Error{
 		Code: exitcode.Usage, Err: fmt.Errorf("poll outbox %s: the table does not exist", o.Table.Name),
-		Hint: "create it (tidegate migrate up --url OWNER_URL), or correct outboxes[].table",
+		Hint: "create it (tidegate migrate up --url OWNER_URL), correct outboxes[].table, or remove it from outboxes if it is gone for good",
 	}
 }
 

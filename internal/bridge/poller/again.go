@@ -36,11 +36,15 @@ func (c *chores) retrySetbacks(ctx context.Context) (done passResult, err error)
 
 	ids := c.idsOnce(ctx)
 	for _, t := range slices.Concat(open, reopened) {
+		began := time.Now()
 		failure := c.tryAgain(ctx, t, ids, &done)
 		if failure == nil {
 			c.setbacks.end(t.Table.Name)
 		} else if err := c.worker.contain(ctx, t, failure); err != nil {
 			return done, fmt.Errorf("publish rows of %s: %w", t.Table.Name, err)
+		}
+		if isRefusedMark(failure) { // each try searches all that the stream has stored since the first, which takes longer and longer
+			c.setbacks.rest(t.Table.Name, searchPause*time.Since(began))
 		}
 	}
 	return done, nil

@@ -62,10 +62,11 @@ func TestWhichErrorsOfOpeningStopOnlyTheirOutbox(t *testing.T) {
 
 	found, err := readSurvey(t.Context(), p.db.Conn, outboxesOf(p.tables))
 	s.must(err)
-	if err := p.chores.openTables(t.Context(), found, true); err == nil {
-		t.Error("a strict start accepts the missing table")
+	if err := p.chores.openTables(t.Context(), found); err == nil {
+		t.Error("a start accepts a missing table that may not fail")
 	}
-	s.must(p.chores.openTables(t.Context(), found, false))
+	found.mayFail = map[string]bool{"public.missing": true}
+	s.must(p.chores.openTables(t.Context(), found))
 	if p.setbacks.has(p.tables[0]) || !p.setbacks.has(absent) {
 		t.Errorf("the setbacks are %+v", p.setbacks.byTable)
 	}

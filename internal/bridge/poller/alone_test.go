@@ -7,11 +7,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/internal/bridge/polled"
 	"github.com/tidegate-cdc/tidegate/internal/condition"
 	"github.com/tidegate-cdc/tidegate/internal/operate/status"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
-	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
 )
 
 // wantStoppedAlone waits until the bridge reports an outbox as stopped, and checks that it still publishes public.outbox.
@@ -31,6 +33,16 @@ func (e *pollEnv) wantStoppedAlone(b *bridge, table string) {
 // asksForARestart reports whether the bridge has stopped an outbox for good.
 func (b *bridge) asksForARestart() bool {
 	return slices.ContainsFunc(b.Resources.Health.Readiness().Degraded, func(p health.Problem) bool { return strings.Contains(p.Why, "restart the bridge") })
+}
+
+func (e *pollEnv) limitStream(limit func(*jetstream.StreamConfig)) {
+	e.t.Helper()
+	stream, err := e.JS.Stream(e.t.Context(), "OUTBOX")
+	noError(e.t, err)
+	limited := stream.CachedInfo().Config
+	limit(&limited)
+	_, err = e.JS.UpdateStream(e.t.Context(), limited)
+	noError(e.t, err)
 }
 
 func TestARefusedMarkHealsIfTheStreamKeepsItsMessages(t *testing.T) {
@@ -60,12 +72,7 @@ func TestARefusedMarkOutlastsTheSessionIfTheStreamRemovesMessages(t *testing.T) 
 	first := e.start(config)
 	first.awaitReady()
 	noError(t, first.stop())
-	stream, err := e.JS.Stream(t.Context(), "OUTBOX")
-	noError(t, err)
-	limited := stream.CachedInfo().Config
-	limited.MaxMsgsPerSubject = 100
-	_, err = e.JS.UpdateStream(t.Context(), limited)
-	noError(t, err)
+	e.limitStream(func(c *jetstream.StreamConfig) { c.MaxMsgsPerSubject = 100 })
 
 	testkit.Exec(t, e.URL, "ALTER TABLE t1 ADD CONSTRAINT refuses CHECK (published_at IS NULL)")
 	e.insertInto("t1", 1)
@@ -82,23 +89,6 @@ func TestARefusedMarkOutlastsTheSessionIfTheStreamRemovesMessages(t *testing.T) 
 		t.Fatal("the new session has forgotten the stop")
 	}
 	e.wantUnmarked("t1", 1)
-}
-
-func TestAMissingFeatureTableStopsOnlyItsOutbox(t *testing.T) {
-	t.Parallel()
-	config := strings.Replace(pollConfig, "outboxes: [", "outboxes: [{table: public.feature_outbox, kind: feature, stream: OUTBOX, feature: {table: public.features}}, ", 1)
-	config += "poll: {min_delay: 10ms, max_delay: 50ms}\n"
-	e := newPollEnvFor(t, testkit.SharedPostgres(t).DatabaseFrom(t, env.MigratedWithPostGIS), config)
-	b := e.start(config)
-	b.awaitReady()
-
-	testkit.Exec(t, e.URL, `INSERT INTO features (id, geom) VALUES (1, 'SRID=4326;POINT(1 1)'); ALTER TABLE features RENAME TO away;
-		INSERT INTO feature_outbox (feature_id, feature_version, event_type) VALUES (1, 1, 'updated')`)
-	e.wantStoppedAlone(b, "feature_outbox")
-
-	testkit.Exec(t, e.URL, "ALTER TABLE away RENAME TO features")
-	e.wantUnmarked("feature_outbox", 0)
-	b.awaitRestriction("outbox", false)
 }
 
 func TestAnUnreachableForeignPartitionStopsOnlyItsOutbox(t *testing.T) {
@@ -147,5 +137,70 @@ func TestStatusCountsTheOutboxesThatItCanRead(t *testing.T) {
 	}
 	if want := []string{"The outbox public.t1 cannot be read", "The outbox public.t2 cannot be read"}; !slices.Equal(named, want) {
 		t.Errorf("the findings are %q", named)
+	}
+}
+
+func TestARefusedMarkIsNotTriedAgainOnceALimitHasRemovedItsMessage(t *testing.T) {
+	t.Parallel()
+	e := newPollEnv(t)
+	config := strings.Replace(e.withTenants(1), "duplicate_window: 2s", "duplicate_window: 100ms", 1)
+	first := e.start(config)
+	first.awaitReady()
+	noError(t, first.stop())
+	e.limitStream(func(c *jetstream.StreamConfig) { c.MaxMsgs, c.Discard = 2, jetstream.DiscardOld })
+
+	testkit.Exec(t, e.URL, "ALTER TABLE t1 ADD CONSTRAINT refuses CHECK (published_at IS NULL)")
+	e.insertInto("t1", 1)
+	b := e.start(config)
+	e.wantStoppedAlone(b, "t1")
+
+	e.insertInto("outbox", 2)
+	last := func() uint64 {
+		stream, err := e.JS.Stream(t.Context(), "OUTBOX")
+		noError(t, err)
+		return stream.CachedInfo().State.LastSeq
+	}
+	testkit.Eventually(t, time.Minute, func() bool { return b.asksForARestart() || last() > 3 }, "the outbox is tried again")
+	if n := last(); n != 3 {
+		t.Errorf("%d messages were stored for 3 rows", n)
+	}
+}
+
+func TestARestartSetsBackAnOutboxWhoseSchemaIsClosedOrGone(t *testing.T) {
+	t.Parallel()
+	e := newPollEnv(t)
+	e.role.Expect("permission denied")
+	testkit.Exec(t, e.URL, `CREATE SCHEMA closed; CREATE TABLE closed.outbox (LIKE outbox INCLUDING ALL);
+		CREATE SCHEMA gone; CREATE TABLE gone.outbox (LIKE outbox INCLUDING ALL)`)
+	config := strings.Replace(pollConfig, "outboxes: [",
+		"outboxes: [{table: closed.outbox, stream: OUTBOX, published: published_at}, {table: gone.outbox, stream: OUTBOX, published: published_at}, ", 1)
+	e.grant(config)
+	b := e.start(config)
+	b.awaitReady()
+	noError(t, b.stop())
+
+	testkit.Exec(t, e.URL, "DROP SCHEMA gone CASCADE; REVOKE ALL ON SCHEMA closed FROM "+e.role.Name)
+	b = e.start(config)
+	e.insertInto("outbox", 1)
+	e.WantEvents("outbox", "1")
+	b.awaitRestriction("outbox closed.outbox", true)
+	b.awaitRestriction("outbox gone.outbox", true)
+	b.awaitReady()
+}
+
+func TestACountSkipsOnlyTheOutboxesThatItCannotRead(t *testing.T) {
+	t.Parallel()
+	e := newPollEnv(t)
+	b := e.start(e.withTenants(3))
+	b.awaitReady()
+	noError(t, b.stop())
+	testkit.Exec(t, e.URL, `DROP TABLE t1;
+		INSERT INTO outbox (aggregate_type, aggregate_id, event_type, created_at) VALUES ('order', '1', '1', now() - interval '1 hour')`)
+	defer e.hold("LOCK t2, t3")()
+
+	backlog, unread, err := new(polled.Counter).CountSource(t.Context(), testkit.Connect(t, e.role.URL), b.Resources.Source)
+	noError(t, err)
+	if unread == nil || backlog.Rows.Known() || !strings.Contains(backlog.Why, "public.t1") || backlog.Age.Duration() < time.Hour {
+		t.Errorf("the backlog is %+v: %v", backlog, unread)
 	}
 }

@@ -57,10 +57,9 @@ type chores struct {
 }
 
 // open checks the outboxes, opens the first worker, and records in NATS that this PostgreSQL server owns the source. No
-// other worker may run before that. found holds the definitions of the outboxes. With strict, a faulty outbox is an error, and is not only
-// set back: see openTables.
-func (c *chores) open(ctx context.Context, found survey, strict bool) error {
-	if err := c.openTables(ctx, found, strict); err != nil {
+// other worker may run before that. found holds the definitions of the outboxes.
+func (c *chores) open(ctx context.Context, found survey) error {
+	if err := c.openTables(ctx, found); err != nil {
 		return err
 	}
 	if err := c.prepareBucket(ctx); err != nil {

@@ -35,11 +35,16 @@ func (w *worker) contain(ctx context.Context, t *table, err error) error {
 	}
 	w.budget.Add(-w.budget.Used()) // a failed look-up may have left the memory of its rows counted
 
+	own, _ := errors.AsType[outboxError](err)
+	if own.lockedFeatures {
+		w.setbacks.lockFeatures(t.Table.Name, err)
+		return nil
+	}
 	if pgsession.IsLockTimeout(err) {
 		return w.setBackLocked(ctx, t)
 	}
 	// After a refused mark, each further try would send the unmarked rows again, if their stream has removed their messages meanwhile.
-	final := isRefusedMark(err) && t.streamRemoves()
+	final := isRefusedMark(err) && t.streamRemoves() || errors.Is(err, errUnmarkedRemoved)
 	return w.stop(t, retryIfAltered(err), final)
 }
 
@@ -48,6 +53,8 @@ type outboxError struct {
 	error
 	// refusedMark is set if the application has kept stored rows from being marked or deleted.
 	refusedMark bool
+	// lockedFeatures is set if another session has locked the outbox's feature table.
+	lockedFeatures bool
 }
 
 func (e outboxError) Unwrap() error { return e.error }

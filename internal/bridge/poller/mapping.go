@@ -30,7 +30,9 @@ type mappingRecord struct {
 	Asked   bool   `json:"asked,omitempty"`
 	// Mark identifies the column that marks rows: see checkMarks. It is kept when Mapping changes. It is a field of its own, because stored
 	// records are compared by Mapping, and a longer text would count as another mapping.
-	Mark             polled.SeenMark `json:"mark,omitzero"`
+	Mark polled.SeenMark `json:"mark,omitzero"`
+	// Features identifies the feature table: see followFeatureTable. It is kept when Mapping changes.
+	Features         seenFeatures `json:"features,omitzero"`
 	kvrecord.Version `json:"-"`
 }
 
@@ -47,6 +49,9 @@ type agreement struct {
 	// seenMark is what the mapping record says about the column of the mark, as this worker has last read or written it. checkMarks
 	// compares it with the table, to notice that a migration has replaced the column.
 	seenMark polled.SeenMark
+	// seenFeatures is the same for the feature table. featuresAt is when followFeatureTable last looked at that.
+	seenFeatures seenFeatures
+	featuresAt   time.Time
 }
 
 // answerWithin, plus twice poll.max_delay, is how long instances with the recorded mapping have to clear Asked. After that they count
@@ -66,7 +71,7 @@ func (t *table) getMapping(ctx context.Context) (mappingRecord, error) {
 	r, version, err := readKey(ctx, t.res.Conn, t.mappingKey())
 	r.Version = version
 	t.agreed = r.Mapping == t.mapping
-	t.seenMark = r.Mark
+	t.seenMark, t.seenFeatures = r.Mark, r.Features
 	return r, err
 }
 
@@ -102,7 +107,10 @@ func (t *table) followMapping(ctx context.Context) error {
 // first time that the mapping is agreed, it also records in NATS how the outbox's message ids are formed.
 func (c *chores) checkMapping(ctx context.Context, t *table, ids idsReader) error {
 	return t.unlessPaused(func() error {
-		if err := t.negotiate(ctx, c.replaceMapping); err != nil || !t.agreed || t.as.Table != "" {
+		if err := t.negotiate(ctx, c.replaceMapping); err != nil {
+			return err
+		}
+		if err := t.followFeatureTable(ctx); err != nil || !t.agreed || t.as.Table != "" {
 			return err
 		}
 
@@ -173,7 +181,7 @@ func (t *table) defendMapping(ctx context.Context) (r mappingRecord, differs boo
 		t.adopted.agreedAt.Store(new(t.checkedAt))
 		return r, false, nil
 	case t.agreed, r.Revision == 0 && t.hasOriginalMapping():
-		return r, false, t.putMapping(ctx, &mappingRecord{Mapping: t.mapping, Mark: r.Mark, Version: r.Version})
+		return r, false, t.putMapping(ctx, &mappingRecord{Mapping: t.mapping, Mark: r.Mark, Features: r.Features, Version: r.Version})
 	}
 	return r, true, nil
 }

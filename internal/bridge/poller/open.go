@@ -32,6 +32,10 @@ type survey struct {
 	// neverPolled is set at the first start of a source. That start waits for a locked outbox instead of leaving it out. It has to record which
 	// rows another relay has marked (the takeover), and a later start could not tell those marks from this source's.
 	neverPolled bool
+	// mayFail names the outboxes whose fault does not fail the start: see Starter.mayFail.
+	mayFail map[string]bool
+	// faults holds the errors of those that have failed a check of the start. The start leaves out their other checks, like those of locked ones.
+	faults map[string]error
 }
 
 // readSurvey reads the columns and definitions of outboxes from PostgreSQL's catalog. It waits for no lock, so it also works while a
@@ -55,9 +59,44 @@ func readSurvey(ctx context.Context, sql *pgx.Conn, outboxes []*source.Outbox) (
 	return s, err
 }
 
-// readable returns those of the outboxes that no other session had locked during the start.
+// readable returns those of the outboxes that the start has found neither locked nor faulty.
 func (s survey) readable(all []*source.Outbox) []*source.Outbox {
-	return slices.DeleteFunc(slices.Clone(all), func(o *source.Outbox) bool { return s.locked[o.Table.Name] })
+	return slices.DeleteFunc(slices.Clone(all), func(o *source.Outbox) bool { return s.locked[o.Table.Name] || s.faults[o.Table.Name] != nil })
+}
+
+// checkEach runs a check of the start for each of the outboxes that is readable. It keeps the error of one that may fail in s.faults,
+// and returns any other.
+func (s survey) checkEach(outboxes []*source.Outbox, check func(*source.Outbox) error) error {
+	for _, o := range s.readable(outboxes) {
+		switch err := check(o); {
+		case err == nil:
+		case s.mayFail[o.Table.Name] && (isUnfit(err) || concernsOneOutbox(err)):
+			s.faults[o.Table.Name] = err
+		default:
+			return err
+		}
+	}
+	return nil
+}
+
+// checkAll finds the outboxes that are missing, do not fit, or would get other message ids: see checkEach.
+func (s survey) checkAll(ctx context.Context, r *instance.Resources, sql *pgx.Conn) error {
+	err := s.checkEach(r.Source.Outboxes, func(o *source.Outbox) error {
+		if !s.mayFail[o.Table.Name] { // openTables refuses it, after the checks that may know a better reason
+			return nil
+		}
+		_, err := polled.TableOf(s.described, o)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+
+	// One check covers all tables. Only if it fails is each table checked alone.
+	if err := s.checkIDs(ctx, r, sql, s.readable(r.Source.Outboxes)); err == nil || len(s.mayFail) == 0 {
+		return err
+	}
+	return s.checkEach(r.Source.Outboxes, func(o *source.Outbox) error { return s.checkIDs(ctx, r, sql, []*source.Outbox{o}) })
 }
 
 // checkIDs returns an error if some of the outboxes were published before under other message ids: see earlier.Search.CheckIDsOf.
@@ -75,9 +114,8 @@ func (s survey) checkIDs(ctx context.Context, r *instance.Resources, sql *pgx.Co
 }
 
 // openTables hands the outboxes that pass their checks to the workers. It sets the others back, so that the chores try them again later.
-// With strict, it returns an error instead if an outbox is missing, cannot be polled, or lacks a grant. A locked outbox is set back in
-// either case.
-func (c *chores) openTables(ctx context.Context, s survey, strict bool) error {
+// It returns the error of a faulty outbox instead, unless s.mayFail names it. A locked outbox is set back in either case.
+func (c *chores) openTables(ctx context.Context, s survey) error {
 	if err := c.res.Source.ReadTimeZone(ctx, c.db.Conn); err != nil {
 		return err
 	}
@@ -102,7 +140,7 @@ func (c *chores) openTables(ctx context.Context, s survey, strict bool) error {
 		case err == nil:
 			t.admit(o, c.records)
 			c.setbacks.end(t.Table.Name)
-		case !pgsession.IsLockTimeout(err) && strict:
+		case !pgsession.IsLockTimeout(err) && !s.mayFail[t.Table.Name]:
 			return err
 		default:
 			if err := c.containUnopened(ctx, t, err); err != nil {
@@ -186,17 +224,24 @@ func outboxesOf(tables []*table) (all []*source.Outbox) {
 // containUnopened is contain for an error in opening a table. Some further errors then stop only that outbox: the table is missing, has
 // changed, or does not fit the configuration. The chores try it again, because a migration may correct that.
 func (c *chores) containUnopened(ctx context.Context, t *table, err error) error {
-	isWrongSetUp := errorpolicy.IsCoded(err) && exitcode.Code(err) == exitcode.Usage
-	isRefused := errorpolicy.IsDrift(err) || isWrongSetUp
-	wasDropped := errors.Is(err, pgx.ErrNoRows) // the table was dropped since the survey
-	if isRefused || wasDropped || errorpolicy.IsSchema(err) {
+	if isUnfit(err) {
 		return c.worker.stop(t, err, false)
 	}
 	return c.worker.contain(ctx, t, err)
 }
 
+// isUnfit reports whether an error in opening a table says that it is missing, has changed, or does not fit the configuration.
+func isUnfit(err error) bool {
+	isWrongSetUp := errorpolicy.IsCoded(err) && exitcode.Code(err) == exitcode.Usage
+	wasDropped := errors.Is(err, pgx.ErrNoRows) // the table was dropped since the survey
+	return isWrongSetUp || wasDropped || errorpolicy.IsDrift(err) || errorpolicy.IsSchema(err)
+}
+
 // examine checks that an outbox can be polled, and chooses its statements. It returns an *exitcode.Error if it cannot.
 func (t *table) examine(ctx context.Context, s survey) (*opening, error) {
+	if err := s.faults[t.Table.Name]; err != nil {
+		return nil, err
+	}
 	layout := s.layouts[t.Table.Name]
 	opened, mild, err := polled.Open(ctx, t.db.Conn, s.described, t.Outbox)
 	if errorpolicy.IsCoded(err) && t.replacesRecordedMark(ctx, layout.Mark) {

@@ -12,6 +12,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -25,6 +26,9 @@ func (s *sender) publish(ctx context.Context, b *batch) error {
 		return err
 	}
 	if err := s.findStored(ctx, b); err != nil {
+		return err
+	}
+	if err := b.checkUnmarkedKept(ctx); err != nil {
 		return err
 	}
 	s.batch = b
@@ -150,9 +154,12 @@ func (s *sender) prepare(ctx context.Context, b *batch, from int) (int, error) {
 }
 
 // build makes the messages of the first items, and returns their number. If PostgreSQL refuses the look-up of their geometries, as when the
-// feature table is missing, the error concerns only their outbox.
+// feature table is missing or locked, the error concerns only their outbox.
 func (s *sender) build(ctx context.Context, items []inflight.Item) (int, error) {
 	n, err := s.preparer.Prepare(ctx, items)
+	if pgsession.IsLockTimeout(err) {
+		return n, outboxError{error: err, lockedFeatures: true}
+	}
 	if errorpolicy.IsCoded(err) && slices.Contains([]int{exitcode.Drift, exitcode.Postgres}, exitcode.Code(err)) {
 		return n, outboxError{error: err}
 	}

@@ -207,7 +207,7 @@ func (s *sender) stored(r *ordered.Row, now time.Time) {
 	if r.Stream == s.res.Bucket {
 		return
 	}
-	ownerOf(in).finished = true
+	ownerOf(in).finished, ownerOf(in).storedAt = true, r.Seq
 	s.res.Metrics.Publish.Observe(now.Sub(r.Sent).Seconds())
 	if s.showsLatency(in) {
 		s.res.Metrics.CommitToAck.Observe(max(0, now.Sub(in.Event.CreatedAt).Seconds()))

@@ -64,11 +64,10 @@ func newSession(r *instance.Resources, streams *Streams, present *presence) *ses
 }
 
 // run starts the workers, and publishes until ctx ends or one of them fails. The caller then runs another session, unless the error is
-// permanent. The streams and the bucket of parked rows must be open. found holds the definitions of the outboxes. With strict, a faulty
-// outbox fails the start: see openTables.
+// permanent. The streams and the bucket of parked rows must be open. found holds the definitions of the outboxes.
 //
 // A command that publishes by itself runs only the first worker, which saves connections.
-func (s *session) run(ctx context.Context, r *instance.Resources, found survey, strict bool) error {
+func (s *session) run(ctx context.Context, r *instance.Resources, found survey) error {
 	ctx, leave := context.WithCancelCause(ctx)
 	defer leave(nil)
 	defer r.Stall.During(leave, r.Conn.Drop)()
@@ -104,7 +103,7 @@ func (s *session) run(ctx context.Context, r *instance.Resources, found survey, 
 		open, loop := w.open, w.loop
 		if i == 0 {
 			c := w.newChores(sync.OnceFunc(func() { close(s.prepared) }))
-			open, loop = func(ctx context.Context) error { return c.open(ctx, found, strict) }, c.loop
+			open, loop = func(ctx context.Context) error { return c.open(ctx, found) }, c.loop
 		}
 		if err := open(ctx); err != nil {
 			w.close()

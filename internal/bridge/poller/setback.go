@@ -87,6 +87,15 @@ func (s *setbacks) countFailed() (n int) {
 // when it is gone. tried means that a statement on this table has just timed out. Only that prolongs the pause of a table that is already
 // set back.
 func (s *setbacks) lock(name string, seen, tried bool) {
+	s.lockFor(name, "rows of "+name+" are not published while another session locks the table", seen, tried)
+}
+
+// lockFeatures is lock for an outbox whose look-up of geometries has ended with a lock timeout.
+func (s *setbacks) lockFeatures(name string, timeout error) {
+	s.lockFor(name, "rows of "+name+" are not published: "+timeout.Error(), false, true)
+}
+
+func (s *setbacks) lockFor(name, why string, seen, tried bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	b, has := s.byTable[name]
@@ -97,7 +106,7 @@ func (s *setbacks) lock(name string, seen, tried bool) {
 		b.pause = max(b.pause, retryFirst)
 		b.postpone()
 	}
-	b.why = "rows of " + name + " are not published while another session locks the table"
+	b.why = why
 	b.locked, b.lockSeen = true, seen
 	b.failed = false
 	s.byTable[name] = b
@@ -152,6 +161,16 @@ func (s *setbacks) end(name string) {
 	delete(s.byTable, name)
 	showLock(s.health, name, "")
 	s.health.Degrade(health.ProblemOutbox+" "+name, "")
+}
+
+// rest lets an outbox that is set back wait for at least a time until its next try.
+func (s *setbacks) rest(name string, lasts time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if b, has := s.byTable[name]; has && time.Until(b.retryAt) < lasts {
+		b.retryAt = time.Now().Add(lasts)
+		s.byTable[name] = b
+	}
 }
 
 func (b *setback) postpone() {

@@ -69,6 +69,7 @@ func TestAFaultOfOneOutboxStaysWithIt(t *testing.T) {
 	for name, c := range map[string]struct{ fault, cure string }{
 		"renamed":         {"ALTER TABLE t1 RENAME TO gone", "ALTER TABLE gone RENAME TO t1"},
 		"without a grant": {"REVOKE ALL ON t1 FROM ROLE", "GRANT SELECT, UPDATE ON t1 TO ROLE"},
+		"dropped":         {"CREATE TABLE copy (LIKE t1 INCLUDING ALL); INSERT INTO copy OVERRIDING SYSTEM VALUE TABLE t1; DROP TABLE t1", "GRANT SELECT, UPDATE ON copy TO ROLE; ALTER TABLE copy RENAME TO t1"},
 		"unfit":           {"ALTER TABLE t1 RENAME aggregate_id TO other", "ALTER TABLE t1 RENAME other TO aggregate_id"},
 		// The table fits, so only the check of the ids can keep it closed.
 		"another id": {"ALTER TABLE t1 RENAME id TO old; ALTER TABLE t1 ADD id bigserial", "ALTER TABLE t1 DROP id; ALTER TABLE t1 RENAME old TO id"},
@@ -90,18 +91,27 @@ func TestAFaultOfOneOutboxStaysWithIt(t *testing.T) {
 			e.insertInto("outbox", 1)
 			e.WantEvents("outbox", "1")
 			e.WantEvents("t1", "1")
+			if b.log.has("session failed") {
+				t.Error("the session has ended")
+			}
+
+			restarted := e.start(config)
+			restarted.awaitReady()
+			restarted.awaitRestriction("outbox public.t1", true)
+			e.WantEvents("t1", "1")
 
 			testkit.Exec(t, e.URL, role.Replace(c.cure))
 			e.WantEvents("t1", "1 2")
 			b.awaitRestriction("outbox", false)
-			if b.log.has("session failed") {
+			restarted.awaitRestriction("outbox", false)
+			if b.log.has("session failed") || restarted.log.has("session failed") {
 				t.Error("the session has ended")
 			}
 		})
 	}
 }
 
-func TestAMissingOutboxStopsOnlyAStartOrTheLastOne(t *testing.T) {
+func TestAMissingOutboxStopsOnlyItsFirstStartOrTheLastOne(t *testing.T) {
 	t.Parallel()
 	e := newPollEnv(t)
 	config := e.withTenants(1)
@@ -111,14 +121,17 @@ func TestAMissingOutboxStopsOnlyAStartOrTheLastOne(t *testing.T) {
 	e.insertInto("outbox", 1)
 	b.awaitRestriction("outbox public.t1", true)
 
-	if err := e.start(config).wait(); exitcode.Code(err) != exitcode.Usage {
-		t.Errorf("a new bridge ends with %v", err)
+	if err := e.start(strings.Replace(config, "public.t1", "public.t2", 1)).wait(); exitcode.Code(err) != exitcode.Usage {
+		t.Errorf("a bridge with a new outbox that is missing ends with %v", err)
 	}
 	e.WantEvents("outbox", "1")
 
 	testkit.Exec(t, e.URL, "DROP TABLE outbox CASCADE")
 	if err := b.wait(); exitcode.Code(err) != exitcode.Postgres {
 		t.Errorf("a bridge without any outbox ends with %v", err)
+	}
+	if err := e.start(config).wait(); exitcode.Code(err) != exitcode.Usage {
+		t.Errorf("a start without any outbox ends with %v", err)
 	}
 }
 

@@ -29,8 +29,7 @@ type Starter struct {
 	// goroutine that gives those answers until the workers run: see standIn.
 	presence    *presence
 	stopStandIn func()
-	// hasPolled is set once a session of this process has opened its outboxes. Before that, a faulty outbox suggests a wrong
-	// configuration, and fails the start. After that, it stops only that outbox.
+	// hasPolled is set once a session of this process has opened its outboxes: see mayFail.
 	hasPolled bool
 	// stopped holds the final setbacks of earlier sessions. Each new session begins with them.
 	stopped map[string]setback
@@ -92,7 +91,7 @@ func (s *Starter) runPoller(ctx context.Context, cp *publish.Checkpoint, found s
 	if _, err := s.res.EnsureStreams(ctx, cp); err != nil {
 		return err
 	}
-	if err := recordTakeovers(ctx, s.res, found.readable(s.res.Source.Outboxes)); err != nil {
+	if err := recordTakeovers(ctx, s.res, found); err != nil {
 		return err
 	}
 	if err := s.res.ShowGap(ctx); err != nil {
@@ -101,16 +100,13 @@ func (s *Starter) runPoller(ctx context.Context, cp *publish.Checkpoint, found s
 	stopSearch := s.searchRollback(ctx, found)
 	defer stopSearch()
 	s.res.CheckPermissions(ctx)
-	stopChecks := s.checkPoller(ctx)
+	stopChecks := s.checkPoller(ctx, found)
 	defer stopChecks()
 
 	s.stopStandIn() // first close the stand-in's connection, which may be the last that the role is allowed
 	session := newSession(s.res, &s.streams, s.presence)
 	maps.Copy(session.setbacks.byTable, s.stopped)
-	// A strict start fails if an outbox is faulty, instead of going on without it. The first start of a source is always
-	// strict, because only it can tell who has marked the rows of each outbox.
-	strict := !s.hasPolled || found.neverPolled
-	err := session.run(ctx, s.res, found, strict)
+	err := session.run(ctx, s.res, found)
 	s.stopped = session.setbacks.finals()
 	s.hasPolled = s.hasPolled || s.res.HasRun.Load()
 	return err
@@ -155,11 +151,33 @@ func (s *Starter) checkPolling(ctx context.Context) (found survey, err error) {
 	if found, err = readSurvey(ctx, sql, s.res.Source.Outboxes); err != nil {
 		return found, err
 	}
-	found.locked, found.neverPolled = locked, neverPolled
-	if err := found.checkIDs(ctx, s.res, sql, found.readable(s.res.Source.Outboxes)); err != nil || !neverPolled {
+	found.locked, found.neverPolled, found.faults = locked, neverPolled, map[string]error{}
+	if found.mayFail, err = s.mayFail(ctx, neverPolled); err != nil {
+		return found, err
+	}
+	if err := found.checkAll(ctx, s.res, sql); err != nil || !neverPolled {
 		return found, err
 	}
 	return found, s.res.Earlier().CheckDecided(ctx, sql)
+}
+
+// mayFail returns the names of the outboxes that a start sets back if they are faulty, as a running bridge does. These are the ones that
+// the source has published before, or all once this process has polled. The fault of any other suggests a wrong configuration, and fails
+// the start.
+//
+// The first start of a source needs all outboxes, because only it can tell who has marked their rows.
+func (s *Starter) mayFail(ctx context.Context, neverPolled bool) (map[string]bool, error) {
+	if neverPolled || s.res.ForCommand || len(s.res.Source.Outboxes) == 1 { // see worker.stop
+		return nil, nil
+	}
+	ids, err := s.res.Records().ReadIDs(ctx)
+	names := map[string]bool{}
+	for _, o := range s.res.Source.Outboxes {
+		if s.hasPolled || ids.Has(o.Table.Name) {
+			names[o.Table.Name] = true
+		}
+	}
+	return names, err
 }
 
 // checkOwner returns an error if the source is published from another PostgreSQL server, was published from a slot, or if another
@@ -217,10 +235,10 @@ func (s *Starter) awaitReadable(ctx context.Context, sql *pgx.Conn, locked map[s
 
 // checkPoller checks what a new instance would otherwise find out only with its first row, such as a missing permission.
 // While the check fails, the instance is not ready, but it still polls. A failed check is repeated until it passes or stop
-// is called.
-func (s *Starter) checkPoller(ctx context.Context) (stop func()) {
+// is called. An outbox that may fail does not count: as in a running bridge, its first row stops it alone.
+func (s *Starter) checkPoller(ctx context.Context, found survey) (stop func()) {
 	done := func(ctx context.Context) bool {
-		err := s.fitness.FirstRow(ctx)
+		err := s.fitness.FirstRow(ctx, s.res.Log, found.mayFail)
 		return ctx.Err() != nil || fitness.Show(s.res.Health, s.res.Log, err)
 	}
 	if s.res.ForCommand || s.res.Health.WasReady() || done(ctx) {

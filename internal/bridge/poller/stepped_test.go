@@ -150,7 +150,7 @@ func (s *stepped) open(mapping string) *lead {
 	s.Cleanup(p.close)
 	found, err := readSurvey(s.Context(), sql, r.Source.Outboxes)
 	s.must(err)
-	s.must(p.chores.openTables(s.Context(), found, true))
+	s.must(p.chores.openTables(s.Context(), found))
 	s.must(p.open(s.Context()))
 
 	recorded, err := p.tables[0].getMapping(s.Context())

@@ -148,6 +148,8 @@ type progress struct {
 	clash atomic.Pointer[clash]
 	// markStop is nil unless the outbox is stopped because the column that marks its rows as published was replaced.
 	markStop atomic.Pointer[markStop]
+	// unmarked holds the partitions in which the marks of stored rows were refused.
+	unmarked unmarked
 }
 
 // beginBatch returns the statements that begin a batch. pollingSettings steer the planner to the index of unpublished rows.

@@ -19,19 +19,14 @@ type firstStart struct {
 	gap  *records.OpenGap
 }
 
-// recordTakeovers calls recordTakeover for some outboxes. If the source has polled before and NATS has lost its records, it
+// recordTakeovers calls recordTakeover for the readable outboxes. If the source has polled before and NATS has lost its records, it
 // first records a gap: a note that marked rows may be missing from the streams.
-func recordTakeovers(ctx context.Context, r *instance.Resources, outboxes []*source.Outbox) error {
+func recordTakeovers(ctx context.Context, r *instance.Resources, found survey) error {
 	first, err := readFirstStart(ctx, r)
 	if err != nil {
 		return err
 	}
-	for _, o := range outboxes {
-		if err := recordTakeover(ctx, r, o, first); err != nil {
-			return err
-		}
-	}
-	return nil
+	return found.checkEach(r.Source.Outboxes, func(o *source.Outbox) error { return recordTakeover(ctx, r, o, first) })
 }
 
 // readFirstStart finds out whether the outboxes were published before. It returns nil if NATS has a record that the source

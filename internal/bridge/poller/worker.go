@@ -57,6 +57,9 @@ func (w *worker) open(ctx context.Context) error {
 	if err := w.sender.open(ctx); err != nil {
 		return err
 	}
+	if l := w.sender.lookup; l != nil {
+		l.IsDropped, l.YieldsToLocks = w.isDropped, len(w.tables) > 1 && !w.res.ForCommand
+	}
 	return errorpolicy.FromNATS(w.parked.load(ctx))
 }
 

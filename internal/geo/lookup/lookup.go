@@ -95,6 +95,12 @@ func (r *Row) statementKey() statementKey { return statementKey{r.Table, r.Given
 // Lookup holds a connection to the primary and, if configured, one to a replica. It reconnects when they break. Only Waiting
 // may be called concurrently with other methods.
 type Lookup struct {
+	// IsDropped is asked if the primary has no table of a name. If it returns true, the features of that table are missing. Otherwise, and
+	// if it is nil, the look-up fails.
+	IsDropped func(context.Context, *Table) (bool, error)
+	// YieldsToLocks makes Next return PostgreSQL's lock timeout, instead of waiting until a table is free.
+	YieldsToLocks bool
+
 	replica   *replica // nil: only the primary is asked
 	byPrimary int      // rows of the last batch that the replica left to the primary
 	isReplica bool     // another server can answer instead: errors are returned, not retried
@@ -336,7 +342,7 @@ func (l *Lookup) fillWithRetries(ctx context.Context, rows []*Row, room int) err
 			}
 			l.disconnect()
 			l.failure = &waitError{wait.Why, err}
-			if hasWaitedEnough(l.server.waits, began, err) {
+			if l.YieldsToLocks && pgerr.Is(err, pgerr.LockNotAvailable) || hasWaitedEnough(l.server.waits, began, err) {
 				return l.failure
 			}
 			if before, _ := l.Waiting(); before != wait && pgsession.IsFull(err) {
@@ -390,12 +396,28 @@ func (l *Lookup) queryPending(ctx context.Context, room int) error {
 		if len(rest) > 0 { // the rows of the other groups may lie between these
 			share -= share / 2
 		}
-		if err := l.session.fillGroup(ctx, group, share); err != nil {
+		err := l.session.fillGroup(ctx, group, share)
+		if errors.Is(err, errNoTable) && l.IsDropped != nil {
+			err = l.fillIfDropped(ctx, group, err)
+		}
+		if err != nil {
 			return err
 		}
 	}
 	l.pending = append(l.pending[:0], l.session.invisible...)
 	return nil
+}
+
+// fillIfDropped fills rows whose table does not exist as missing, if it was dropped. Otherwise it returns noTable.
+func (l *Lookup) fillIfDropped(ctx context.Context, rows []*Row, noTable error) error {
+	if dropped, err := l.IsDropped(ctx, rows[0].Table); err != nil || !dropped {
+		return cmp.Or(err, noTable)
+	}
+	for _, r := range rows {
+		fill(r, make([][]byte, columns))
+		r.postponed = false
+	}
+	return l.session.complete(ctx, rows)
 }
 
 // partition moves the rows with the same statementKey as the first row to the front, in their order, and returns their number.
