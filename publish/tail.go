@@ -3,6 +3,7 @@ package publish
 import (
 	"context"
 	"strings"
+	"time"
 
 	"github.com/tidegate-cdc/tidegate/event"
 )
@@ -26,6 +27,8 @@ type Tail struct {
 	stored map[place]uint64
 	// inserts holds the stream sequence of each row from the WAL, for HasInsert.
 	inserts map[insert]uint64
+	// anonymous is inserts without the ids. HasInsertAt makes it.
+	anonymous map[insert]uint64
 	// highest holds the highest position of each aggregate, by its key.
 	highest map[string]event.Position
 	// survivors is like highest, for the messages that remain where others were lost: see Stream.SetLostUpTo.
@@ -131,6 +134,22 @@ func (t *Tail) HasInsert(ev *event.Event) (seq uint64, ok bool) {
 		return 0, false
 	}
 	seq, ok = t.inserts[insert{string(ev.ID), ev.Position, ev.CommittedAt.UnixMicro()}]
+	return seq, ok
+}
+
+// HasInsertAt is HasInsert for a row whose id is unknown. It finds no message that is added after its first call.
+func (t *Tail) HasInsertAt(p event.Position, committed time.Time) (seq uint64, ok bool) {
+	if t.Stream.bucket {
+		return 0, false
+	}
+	if t.anonymous == nil {
+		t.anonymous = make(map[insert]uint64, len(t.inserts))
+		for known, seq := range t.inserts {
+			known.id = ""
+			t.anonymous[known] = seq
+		}
+	}
+	seq, ok = t.anonymous[insert{position: p, committed: committed.UnixMicro()}]
 	return seq, ok
 }
 

@@ -29,9 +29,11 @@ type Catalog struct {
 	SynchronousNames string
 	// ColumnsVersion changes with the columns of the tables. Like the two fields above, it is neither compared nor part of the JSON.
 	ColumnsVersion string
-	// Uncounted lists the tables of features that the publication lacks, so that their inserts do not count in outbox positions. After a drop,
-	// nothing else shows that. The caller sets it. It is part of the JSON, but is not compared.
-	Uncounted []string
+	// Features holds the tables of features by their names: see ReadFeatures. It is part of the JSON, but is not compared.
+	Features map[string]FeatureTable
+	// Removed holds dropped tables that are no longer wanted, while the slot may have rows of them, or such rows are parked. The caller sets it:
+	// see FindRemoved. It is part of the JSON, but is not compared.
+	Removed Dropped
 
 	// name is the name of the publication.
 	name        string
@@ -64,8 +66,8 @@ type catalogTable struct {
 	children string
 	// covers holds the catalog rows that put the table in the publication: its own, a partitioned parent's, or a schema's.
 	covers map[uint32]catalogRow
-	// dropped means that the table is gone, and the other fields are as it last had them: see KeepDropped.
-	dropped bool
+	// droppedBefore is Drop.Before, or 0 if the table exists. The other fields of a dropped table are as it last had them.
+	droppedBefore decoder.LSN
 }
 
 // Open reports whether a transaction that alters one of the rows may be in progress, or was when the catalog was read.
@@ -97,7 +99,7 @@ func (c *Catalog) Equal(o *Catalog) bool {
 // equal reports whether o is the same table, stores its rows in the same way, and is published by the same catalog rows.
 func (t *catalogTable) equal(o *catalogTable) bool {
 	sameStorage := t.persistence == o.persistence && t.children == o.children
-	return t.oid == o.oid && t.dropped == o.dropped && sameStorage && maps.Equal(t.covers, o.covers)
+	return t.oid == o.oid && t.droppedBefore == o.droppedBefore && sameStorage && maps.Equal(t.covers, o.covers)
 }
 
 // Compare returns a *DriftError if rows may have been missing from the stream between c and now,
@@ -124,7 +126,7 @@ func (c *Catalog) Compare(now *Catalog) error {
 	for _, name := range c.Names() {
 		was, is := c.tables[name], now.tables[name]
 		switch {
-		case is == nil || is.oid != was.oid || was.dropped && !is.dropped:
+		case is == nil || is.oid != was.oid || was.droppedBefore != 0 && is.droppedBefore == 0:
 			return drift(name, "it was replaced: dropped or renamed, then recreated")
 		case is.persistence != was.persistence && strings.Contains(was.persistence+is.persistence, excepted):
 			return drift(name, "the EXCEPT clause of publication "+now.name+" left it out for a time")

@@ -14,11 +14,17 @@ import (
 // catalogEntry is a Catalog as the checkpoint stores it. Transactions that were in progress are left
 // out, so Open is only meaningful on a catalog that was just read.
 type catalogEntry struct {
-	At          time.Time             `json:"at"`
-	LSN         string                `json:"lsn"`
-	Publication rowEntry              `json:"publication"`
-	Tables      map[string]tableEntry `json:"tables"`
-	Uncounted   []string              `json:"uncounted,omitempty"`
+	At          time.Time               `json:"at"`
+	LSN         string                  `json:"lsn"`
+	Publication rowEntry                `json:"publication"`
+	Tables      map[string]tableEntry   `json:"tables"`
+	Features    map[string]FeatureTable `json:"features,omitempty"`
+	Removed     map[string]dropEntry    `json:"removed,omitempty"`
+}
+
+type dropEntry struct {
+	OID    uint32 `json:"oid"`
+	Before uint64 `json:"before"`
 }
 
 type rowEntry struct {
@@ -28,18 +34,18 @@ type rowEntry struct {
 }
 
 type tableEntry struct {
-	OID         uint32     `json:"oid"`
-	Persistence string     `json:"persistence"`
-	Children    string     `json:"children,omitempty"`
-	Covers      []rowEntry `json:"covers"`
-	Dropped     bool       `json:"dropped,omitempty"`
+	OID           uint32     `json:"oid"`
+	Persistence   string     `json:"persistence"`
+	Children      string     `json:"children,omitempty"`
+	Covers        []rowEntry `json:"covers"`
+	DroppedBefore uint64     `json:"dropped_before,omitempty"`
 }
 
 // MarshalJSON returns what Compare and Equal check, with its time and LSN. Equal catalogs of the
 // same moment yield the same bytes.
 func (c *Catalog) MarshalJSON() ([]byte, error) {
 	e := catalogEntry{
-		At: c.At, LSN: c.LSN.String(), Tables: map[string]tableEntry{}, Uncounted: c.Uncounted,
+		At: c.At, LSN: c.LSN.String(), Tables: map[string]tableEntry{}, Features: c.Features, Removed: map[string]dropEntry{},
 		Publication: rowEntry{c.name, c.publication.oid, c.publication.xmin},
 	}
 	for name, t := range c.tables {
@@ -48,7 +54,10 @@ func (c *Catalog) MarshalJSON() ([]byte, error) {
 			covers = append(covers, rowEntry{OID: cover.oid, Xmin: cover.xmin})
 		}
 		slices.SortFunc(covers, func(a, b rowEntry) int { return int(int64(a.OID) - int64(b.OID)) })
-		e.Tables[name] = tableEntry{t.oid, t.persistence, t.children, covers, t.dropped}
+		e.Tables[name] = tableEntry{t.oid, t.persistence, t.children, covers, uint64(t.droppedBefore)}
+	}
+	for name, drop := range c.Removed {
+		e.Removed[name] = dropEntry{drop.OID, uint64(drop.Before)}
 	}
 	return json.Marshal(e)
 }
@@ -67,11 +76,14 @@ func (c *Catalog) UnmarshalJSON(data []byte) error {
 		return errors.New("decode catalog from checkpoint: time or publication missing")
 	}
 	*c = Catalog{
-		At: e.At, LSN: lsn, Uncounted: e.Uncounted, name: e.Publication.Name,
+		At: e.At, LSN: lsn, Features: e.Features, Removed: Dropped{}, name: e.Publication.Name,
 		publication: catalogRow{e.Publication.OID, e.Publication.Xmin}, tables: map[string]*catalogTable{},
 	}
+	for name, drop := range e.Removed {
+		c.Removed[name] = Drop{drop.OID, decoder.LSN(drop.Before)}
+	}
 	for name, t := range e.Tables {
-		table := &catalogTable{oid: t.OID, persistence: t.Persistence, children: t.Children, covers: map[uint32]catalogRow{}, dropped: t.Dropped}
+		table := &catalogTable{oid: t.OID, persistence: t.Persistence, children: t.Children, covers: map[uint32]catalogRow{}, droppedBefore: decoder.LSN(t.DroppedBefore)}
 		for _, cover := range t.Covers {
 			table.covers[cover.OID] = catalogRow{cover.OID, cover.Xmin}
 		}

@@ -52,22 +52,22 @@ func (r *redelivery) count(ctx context.Context, v *verify.Verifier) error {
 		return err
 	}
 	if *r.json {
-		return printJSON(r.cmd.OutOrStdout(), map[string]any{
+		return printJSON(r.cmd.OutOrStdout(), r.addDropped(map[string]any{
 			"rows": n, "parked": parked,
 			"left_out": r.leftOut, "done_before": r.doneBefore(), "done_before_outboxes": r.oldRelay,
-		})
+		}))
 	}
 
 	if n+parked+r.doneBefore() == 0 {
 		r.printNoMatch(out, "nothing would be published")
-		r.printLeftOut(&units.Tables{InFull: true})
+		r.printAllLeftOut()
 		return nil
 	}
 	out.Verdict(r.tone(screen.Plain), "", units.Rows(n)+" would be published again. Nothing was changed.")
 	printCaveats(out, r.noLeft)
 	r.printParked(parked)
 	r.printOldRelay()
-	r.printLeftOut(&units.Tables{InFull: true})
+	r.printAllLeftOut()
 	if len(r.oldRelay) > 0 {
 		out.Next("run either command without --dry-run to publish its rows")
 	} else {
@@ -87,10 +87,10 @@ func (r *redelivery) publish(ctx context.Context, v *verify.Verifier) error {
 		return err
 	}
 	if *r.json {
-		err := printJSON(r.cmd.OutOrStdout(), map[string]any{
+		err := printJSON(r.cmd.OutOrStdout(), r.addDropped(map[string]any{
 			"run": run, "published": done.Rows, "refused": done.Refused, "parked": done.Parked,
 			"left_out": r.leftOut, "done_before": r.doneBefore(), "done_before_outboxes": r.oldRelay,
-		})
+		}))
 		if err != nil {
 			return err
 		}
@@ -98,7 +98,7 @@ func (r *redelivery) publish(ctx context.Context, v *verify.Verifier) error {
 
 	if done.Given+done.Parked+r.doneBefore() == 0 {
 		r.printNoMatch(out, "nothing was published")
-		r.printLeftOut(&units.Tables{InFull: true})
+		r.printAllLeftOut()
 		return nil
 	}
 	out.Verdict(r.tone(screen.Good), "", "Published "+units.Rows(done.Rows)+" again.")
@@ -109,7 +109,7 @@ func (r *redelivery) publish(ctx context.Context, v *verify.Verifier) error {
 	r.printParked(done.Parked)
 	r.printOldRelay()
 	printRefused(out, done.Refused)
-	r.printLeftOut(&units.Tables{InFull: true})
+	r.printAllLeftOut()
 	return r.settings.conclude(refusedRowsError(done))
 }
 

@@ -104,6 +104,9 @@ func (f *replayFlags) replay(ctx context.Context, cmd *cobra.Command, v *verify.
 	if f.redeliver && !selectsRows {
 		return usage("replay: --redeliver needs a selection of rows", "select rows with --since, --from-id or --aggregate, or all with --all")
 	}
+	if err := f.leaveOutDropped(ctx, v); err != nil {
+		return err
+	}
 	if err := f.checkAggregate(ctx, v, window, !f.redeliver); err != nil {
 		return err
 	}
@@ -163,6 +166,7 @@ func (f *replayFlags) replace(ctx context.Context, cmd *cobra.Command, v *verify
 		}
 		b.SetReplay(replay)
 		printCaveats(out, f.noLeft)
+		f.printDropped(&units.Tables{InFull: true})
 		return b.Run(ctx)
 	}
 
@@ -209,9 +213,11 @@ func (f *replayFlags) replace(ctx context.Context, cmd *cobra.Command, v *verify
 		printCaveats(out, f.noLeft)
 	}
 	out.Say(deletedAreLost)
-	f.printLeftOut(&units.Tables{InFull: true})
+	f.printAllLeftOut()
 	if *f.json {
-		err = printJSON(cmd.OutOrStdout(), map[string]any{"published": result.Missing - result.Parked, "parked": result.Parked, "left_out": f.leftOut, "left_out_rows": result.LeftOut})
+		err = printJSON(cmd.OutOrStdout(), f.addDropped(map[string]any{
+			"published": result.Missing - result.Parked, "parked": result.Parked, "left_out": f.leftOut, "left_out_rows": result.LeftOut,
+		}))
 	}
 	if err == nil && !window.Bounded() { // otherwise the operator has chosen where to begin
 		err = doubtfulRowsError(result.LeftOut)
@@ -219,7 +225,7 @@ func (f *replayFlags) replace(ctx context.Context, cmd *cobra.Command, v *verify
 	if err == nil {
 		out.Next("start the bridge with tidegate run")
 	}
-	return err
+	return f.withDropped(err)
 }
 
 // finish compares the older rows if a replay has not, and adds those that were missing to its counts.

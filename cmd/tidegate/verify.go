@@ -40,6 +40,7 @@ type verifyFlags struct {
 	zones      []string        // sentences that name the zones in which --since and --until are compared
 	noLeft     []incident.Cost // of the outboxes whose left messages need the WAL
 	gap        func() *records.OpenGap
+	dropped    []string        // the outboxes that were dropped
 	failures   verify.Failures // the outboxes that could not be compared
 }
 
@@ -94,6 +95,9 @@ func newVerifyCmd(s *settings) *cobra.Command {
 			f.checkZones(cmd.Context(), v)
 			return verify.WithinConnectionLimit(cmd.Context(), v.Source.Config, func(ctx context.Context, cfg *config.Config) error {
 				v.Source = v.Source.With(cfg)
+				if err := f.leaveOutDropped(ctx, v); err != nil {
+					return err
+				}
 				if err := f.checkAggregate(ctx, v, window, true); err != nil {
 					return err
 				}
@@ -144,7 +148,7 @@ func (f *verifyFlags) checkZones(ctx context.Context, v *verify.Verifier) {
 // describe notes what the output says about the source: the tables that are not compared, the gap, and the left messages that may be lost.
 func (f *verifyFlags) describe(v *verify.Verifier) {
 	f.tables = v.Source.TableNames()
-	f.leftOut = append(v.Source.LeftOut(), f.tables...)
+	f.leftOut = append(slices.DeleteFunc(v.Source.LeftOut(), func(table string) bool { return slices.Contains(f.dropped, table) }), f.tables...)
 	f.gap = v.Gap
 
 	f.noLeft = nil
@@ -172,7 +176,7 @@ func (f *verifyFlags) verify(ctx context.Context, cmd *cobra.Command, v *verify.
 	if err != nil {
 		return err
 	}
-	return f.settings.conclude(f.withFailures(f.exitError(r)))
+	return f.settings.conclude(f.withDropped(f.withFailures(f.exitError(r))))
 }
 
 // withFailures returns the error of a result that lacks some outboxes. It has the exit code of the first. found is that of the others, or nil.
@@ -360,5 +364,8 @@ func (f *verifyFlags) printJSON(w io.Writer, r *verify.Repaired, kept *findings,
 		}
 		out["failed"], out["clean"] = failed, false
 	}
-	return printJSON(w, out)
+	if len(f.dropped) > 0 {
+		out["clean"] = false
+	}
+	return printJSON(w, f.addDropped(out))
 }

@@ -65,6 +65,7 @@ func (f *verifyFlags) printVerdict(r *verify.Repaired, names *units.Tables) {
 	}
 	printUnknownAge(out, r.After.Tables, names)
 	printFailures(out, f.failures.All, names)
+	f.printDropped(names)
 	if r.After.Clean() && all.Suspect == "" && !f.failures.Any() {
 		f.printClean(&all)
 	}
@@ -106,7 +107,7 @@ func printUnknownAge(out *screen.Screen, tables []missing.Counts, names *units.T
 func (f *verifyFlags) printClean(all *missing.Counts) {
 	out := f.settings.out
 	which, how := "Every row", "stored once, in order"
-	if len(f.leftOut) > 0 || all.NotCompared()+all.LeftOut+all.Parked > 0 {
+	if len(f.leftOut)+len(f.dropped) > 0 || all.NotCompared()+all.LeftOut+all.Parked > 0 {
 		which += " that was checked"
 	}
 	if f.polls || all.Republished > 0 {

@@ -56,7 +56,7 @@ func (p *Plan) isCheck(s *State, c Cost) bool {
 		return !s.lostRecords() && !streamLost
 	case "foreign_events":
 		return c.Rows == 0
-	case "deleted":
+	case "deleted", "dropped":
 		return !slices.ContainsFunc(s.Outboxes, func(o Outbox) bool { return o.Table == c.Table && p.concerns(s, o.Stream) })
 	}
 	return false
@@ -84,6 +84,8 @@ func (p *Plan) count(s *State) {
 		o := &s.Outboxes[i]
 		incident := p.concerns(s, o.Stream)
 		switch {
+		case o.Dropped:
+			p.loseOf("dropped", o.Table, 0, "not compared, because of a drop: ", ". Missing events cannot be found or published; tidegate doctor says what to do")
 		case incident && !o.Kept:
 			p.loseOf("not_kept", o.Table, 0, "no published rows are kept in ", ", so the events that the incident has cost cannot be found or published")
 		case incident:

@@ -119,6 +119,8 @@ type Outbox struct {
 	Table, Stream string
 	// Kept means that published rows stay in the table.
 	Kept bool
+	// Dropped means that the table is gone. Kept is then false.
+	Dropped bool
 	// Unordered means that no column defines the order of its rows.
 	Unordered bool
 	// ReusesIDs means that after a restore, a new row can get the message id of an undone one.

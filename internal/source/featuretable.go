@@ -35,25 +35,19 @@ func (s *Source) addFeatureTable(t *lookup.Table) *features.Table {
 	return f
 }
 
-// EnsureFeatures checks that the features' publication includes the tables, or creates it. It need not include those whose
-// outboxes were all dropped since known, which may be nil.
+// EnsureFeatures checks that the features' publication includes the tables, or creates it. It need not include those that were
+// dropped or renamed since known, which may be nil. Only their outboxes lack them.
 func (s *Source) EnsureFeatures(ctx context.Context, sql *pgx.Conn, known *slot.Catalog, create bool) error {
 	if s.Slot.Features == "" {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, AnswerTimeout)
 	defer cancel()
-	_, err := s.withoutDropped(ctx, sql, known, func(dropped slot.Dropped) error {
-		needed := map[string]bool{}
-		for _, o := range s.Outboxes {
-			if o.FeatureTable != nil && !dropped.Has(o.Table.Name) {
-				needed[o.FeatureTable.Name] = true
-			}
-		}
+	isAbsent := func(now *slot.Catalog, table string) bool { return now.Features[table].Absent }
+	return s.checkRemaining(ctx, sql, known, s.Slot.FeatureTables, isAbsent, func(remaining []string) error {
 		c := s.Slot
-		c.FeatureTables = slices.DeleteFunc(slices.Clone(c.FeatureTables), func(table string) bool { return !needed[table] })
+		c.FeatureTables = remaining
 		_, err := slot.EnsureFeatures(ctx, sql, c, create)
 		return err
 	})
-	return err
 }

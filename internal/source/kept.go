@@ -53,7 +53,9 @@ func (s *Source) RequireKeptRows(doing string) error {
 	}
 	o := s.Outboxes[0]
 	hint := "only an outbox that keeps its rows can be compared with its stream or published again"
-	if o.spec.Deletes {
+	if o.IsDropped() {
+		hint = s.AdviseOnDropped("it")
+	} else if o.spec.Deletes {
 		hint = "tidegate status shows the rows that are still unpublished"
 	}
 	return &exitcode.Error{Code: exitcode.Usage, Err: fmt.Errorf("%s: %w", doing, o.Replayable()), Hint: hint}

@@ -24,7 +24,7 @@ func (s *Source) TableOIDs(ctx context.Context, sql *pgx.Conn, dropped slot.Drop
 
 	oids := map[uint32]*Outbox{}
 	for i, oid := range found {
-		oid = cmp.Or(oid, dropped[s.Slot.Tables[i]])
+		oid = cmp.Or(oid, dropped[s.Slot.Tables[i]].OID)
 		if oid == 0 { // it has vanished since the check of the publication, which the next attempt repeats
 			return nil, fmt.Errorf("read OID of table %s: %w", s.Slot.Tables[i], pgx.ErrNoRows)
 		}

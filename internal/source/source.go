@@ -86,6 +86,9 @@ type Outbox struct {
 	// Plain routes changes that were parked without a geometry, while no Shape tells that the table has none. It may be nil.
 	Plain *router.Route
 
+	// Removed is set by RemovedOutbox.
+	Removed bool
+
 	spec           outboxsql.Spec
 	unmappedLogged bool
 	// geometry is the value of tables[].geometry that was found for a table that does not set it.

@@ -56,8 +56,7 @@ func (c *Checker) Standby(ctx context.Context, sql *pgx.Conn, conn *publish.Conn
 	}
 
 	known, _ := history.CatalogOf(cp) // checkSamePublication reports a damaged one
-	dropped, err := src.EnsureRemaining(ctx, sql, known, src.Slot.Tables, false)
-	if err != nil {
+	if err := src.EnsureRemaining(ctx, sql, known, src.Slot.Tables, false); err != nil {
 		return nil, err
 	}
 	if err := checkSamePublication(src, cp); err != nil {
@@ -95,8 +94,7 @@ func (c *Checker) Standby(ctx context.Context, sql *pgx.Conn, conn *publish.Conn
 	if err := c.checkReplication(ctx, src); err != nil {
 		return shared, err
 	}
-	src.LeaveOut(dropped)
-	return shared, checkLookups(ctx, src, src.Outboxes)
+	return shared, checkPresentLookups(ctx, src, sql, known)
 }
 
 // FirstRow returns a fault that a session does not notice while there is nothing to publish. It only logs the fault of an outbox

@@ -3,6 +3,7 @@ package fitness
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -147,12 +148,29 @@ func (c *Checker) checkReplication(ctx context.Context, src *source.Source) erro
 // lookupTimeout bounds the trial of a look-up, which waits while its table is locked.
 const lookupTimeout = 2 * time.Second
 
+// checkPresentLookups is checkLookups without the tables of features that the active bridge, whose catalog is known, lacks too.
+func checkPresentLookups(ctx context.Context, src *source.Source, sql *pgx.Conn, known *slot.Catalog) error {
+	refusal := checkLookups(ctx, src, src.Outboxes)
+	if refusal == nil {
+		return nil
+	}
+	now, err := src.ReadCatalog(ctx, sql, known)
+	if err != nil {
+		return err
+	}
+	isAbsent := func(o *source.Outbox) bool { return o.Features != nil && now.Features[o.Features.Table].Absent }
+	if !slices.ContainsFunc(src.Outboxes, isAbsent) {
+		return refusal
+	}
+	return checkLookups(ctx, src, slices.DeleteFunc(slices.Clone(src.Outboxes), isAbsent))
+}
+
 // checkLookups returns an error if PostgreSQL refuses the look-up of an outbox's geometries. An error without an exit code passes the check.
 func checkLookups(ctx context.Context, src *source.Source, outboxes []*source.Outbox) error {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	for _, o := range outboxes {
-		if o.Features == nil || o.IsDropped() {
+		if o.Features == nil {
 			continue
 		}
 		if _, err := source.TryLookup(ctx, src.Config, o.Features); errorpolicy.IsCoded(err) {

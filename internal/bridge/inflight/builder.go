@@ -1,6 +1,7 @@
 package inflight
 
 import (
+	"cmp"
 	"context"
 	"sort"
 
@@ -90,7 +91,9 @@ func (b *Builder) lookUp(ctx context.Context, rows []*Row) (int, error) {
 func (b *Builder) fill(ctx context.Context, rows []*Row) error {
 	for _, r := range rows {
 		if r.Unpublishable == nil && r.needsGeo() {
-			r.Unpublishable = r.geo.lookup.Unreadable
+			for part := range r.geo.parts {
+				r.Unpublishable = cmp.Or(r.Unpublishable, part.lookup.Unreadable)
+			}
 		}
 		if r.Unpublishable == nil {
 			if b.omitsByFormerLimit(ctx, r) {

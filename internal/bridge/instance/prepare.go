@@ -12,6 +12,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/metrics"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/geo/lookup"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -26,7 +27,12 @@ type Preparer struct {
 	// other positions than before. It is nil if there are no such transactions.
 	Renumbered map[CommitRow]uint64
 
-	budget *inflight.Budget
+	// OnRefused is called if PostgreSQL refuses the look-ups of an outbox, whose rows then get a *RefusedLookupError. If it is nil,
+	// the refusal is an error of Prepare.
+	OnRefused func(*source.Outbox)
+
+	outboxes []*source.Outbox
+	budget   *inflight.Budget
 	// room is how many bytes one look-up may return.
 	room int
 	// tails holds the tail of each stream: its most recent messages, whose rows may arrive again, as they do after a
@@ -65,6 +71,7 @@ const (
 // NewPreparer returns a Preparer for the source's rows. l may be nil if no outbox looks geometries up.
 func (r *Resources) NewPreparer(budget *inflight.Budget, l *lookup.Lookup, maxPayload int) *Preparer {
 	p := &Preparer{Lookup: l, budget: budget, tails: map[*publish.Stream]*publish.Tail{}, source: r.Config.Source.Name, metrics: r.Metrics}
+	p.outboxes = r.Source.Outboxes
 	p.room = int(r.Config.Publish.MaxInFlightBytes / lookupShare)
 	p.Builder = inflight.Builder{LookUp: p.lookUpBatch, MaxPayload: maxPayload, ReadLimits: r.readLimits, Parks: true}
 	p.Builder.Observe = r.observeGeometry
@@ -159,6 +166,7 @@ func (p *Preparer) screen(ctx context.Context, items []inflight.Item) error {
 // err if it is not nil, and otherwise the first error of its own search.
 func (p *Preparer) account(ctx context.Context, rows []*inflight.Row, err error) error {
 	for _, r := range rows {
+		p.queueRefused(r)
 		p.budget.Grow(r)
 		// A row that exceeds a limit now may still have been stored earlier, when the limit was higher.
 		hasMessage := r.Unpublishable == nil || inflight.IsLimit(r.Unpublishable)
@@ -214,6 +222,9 @@ func mayBeReadFromTable(r *inflight.Row) bool {
 // Rows are skipped in four other places: receiver.insert (the checkpoint covers them), Session.dispatch (they are
 // parked), skipOverlapping (a former database has published them), and the poller's skipStored.
 func (p *Preparer) SkipStored(r *inflight.Row) bool {
+	if r.Outbox.Removed {
+		return p.skipStoredAnywhere(r)
+	}
 	tail := p.tails[r.Pub.Stream]
 	if tail == nil || p.knowsNoMessage(tail) || r.Event.ID == nil {
 		return false
@@ -234,6 +245,21 @@ func (p *Preparer) SkipStored(r *inflight.Row) bool {
 	if why == removedSince || removedAtMarker(tail, r) {
 		p.skip(r, 0)
 		return true
+	}
+	return false
+}
+
+// skipStoredAnywhere is SkipStored for a row whose id and stream are unknown, because its outbox is no longer configured.
+func (p *Preparer) skipStoredAnywhere(r *inflight.Row) bool {
+	for stream, tail := range p.tails {
+		if tail == nil {
+			continue
+		}
+		if seq, ok := tail.HasInsertAt(r.Event.Position, r.Event.CommittedAt); ok {
+			r.Pub.Stream = stream
+			p.skip(r, seq)
+			return true
+		}
 	}
 	return false
 }
@@ -334,7 +360,7 @@ func (p *Preparer) lookUpBatch(ctx context.Context, batch []*lookup.Row) (int, e
 	start := time.Now()
 	p.lookingUp.Store(true)
 	defer p.lookingUp.Store(false)
-	n, err := p.Lookup.Next(ctx, batch, p.room)
+	n, err := p.lookUpNext(ctx, batch)
 	if err != nil {
 		return 0, err
 	}
@@ -344,7 +370,7 @@ func (p *Preparer) lookUpBatch(ctx context.Context, batch []*lookup.Row) (int, e
 	p.metrics.LookupsByPrimary.Add(float64(p.Lookup.ByPrimary()))
 	for _, l := range batch {
 		// An entry that only carries a feature's previous geometry is not counted as a looked-up row.
-		if !l.Given || l.Version != nil {
+		if (!l.Given || l.Version != nil) && !IsRefusedLookup(l.Unreadable) {
 			p.metrics.LookupRows.WithLabelValues(string(l.Feature.Status)).Inc()
 		}
 	}

@@ -114,6 +114,10 @@ type Lookup struct {
 	wait      atomic.Pointer[Wait]
 	// failure is the error that the last Next was retrying when it ended; nil if there was none.
 	failure error
+	// asking is the first row of the last statement.
+	asking *Row
+	// refused is the result of Refused.
+	refused *Row
 	// planLifetime is how long a session relies on a plan.
 	planLifetime time.Duration
 }
@@ -216,6 +220,10 @@ func (l *Lookup) Waiting() (Wait, bool) {
 // Failure returns the error that the last Next was retrying when its context ended. It is nil if no attempt had failed.
 func (l *Lookup) Failure() error { return l.failure }
 
+// Refused returns a row whose statement has ended the last Next with an error of its table, such as a missing column or privilege. The rows
+// with the same Table and Given share that statement. It is nil after any other result.
+func (l *Lookup) Refused() *Row { return l.refused }
+
 // Away returns why the replica does not answer; "" if it does, or if there is no replica.
 func (l *Lookup) Away() string {
 	if l.replica == nil {
@@ -248,6 +256,7 @@ func (l *Lookup) Batch(ctx context.Context, rows []*Row) error {
 // It retries with backoff, without a time limit, while the server cannot be reached or a row's transaction is not visible. It returns only the
 // errors of ctx and *exitcode.Error. If its waits are limited, it also returns the error of a wait that has reached them.
 func (l *Lookup) Next(ctx context.Context, rows []*Row, room int) (int, error) {
+	l.refused = nil
 	rows = rows[:min(len(rows), l.reach)]
 	if err := l.fillWithin(ctx, rows, max(room, 1)); err != nil {
 		return 0, err
@@ -329,6 +338,9 @@ func (l *Lookup) fillWithRetries(ctx context.Context, rows []*Row, room int) err
 			l.disconnect()
 			err = nil
 		case isFatal(err):
+			if l.session != nil && concernsTable(err) {
+				l.refused = l.asking
+			}
 			l.session.adviseGrants(ctx, err)
 			l.disconnect()
 			return err
@@ -396,6 +408,7 @@ func (l *Lookup) queryPending(ctx context.Context, room int) error {
 		if len(rest) > 0 { // the rows of the other groups may lie between these
 			share -= share / 2
 		}
+		l.asking = group[0]
 		err := l.session.fillGroup(ctx, group, share)
 		if errors.Is(err, errNoTable) && l.IsDropped != nil {
 			err = l.fillIfDropped(ctx, group, err)
@@ -463,6 +476,12 @@ func (t *Table) maxBytes() int {
 		return math.MaxInt32
 	}
 	return t.MaxBytes
+}
+
+// concernsTable reports whether the fatal error of a statement is about what it reads, and not about the connection or the database.
+func concernsTable(err error) bool {
+	refusal, is := errors.AsType[*exitcode.Error](err)
+	return is && (refusal.Code == exitcode.Drift || refusal.Denied)
 }
 
 // isFatal reports whether err has an exit code, which classify gives to the errors that a retry cannot end.

@@ -27,6 +27,9 @@ func (a *Acceptance) readPolled(ctx context.Context) (err error) {
 	if err := a.store().CheckKind(ctx); err != nil {
 		return err
 	}
+	if err := a.leaveOutDropped(ctx); err != nil {
+		return err
+	}
 	if a.lostRecords, err = poller.FindLostRecords(ctx, a.source, a.conn); err != nil {
 		return errorpolicy.FromNATS(err)
 	}

@@ -28,7 +28,7 @@ func (a *Acceptance) checkDrift(ctx context.Context, cp *publish.Checkpoint) (*h
 	c := a.source.Slot
 	fix := incident.Statement{SQL: unfit.Fix, Why: unfit.Error(), Overwrites: unfit.Overwrites}
 	if errors.Is(err, slot.ErrPublicationMissing) {
-		fix.SQL = slot.CreatePublicationSQL(c.Publication, c.Tables)
+		fix.SQL = slot.CreatePublicationSQL(c.Publication, a.source.Remaining())
 	} else if !unfit.FixIsSQL {
 		return nil, nil, err
 	}
@@ -47,6 +47,18 @@ func (a *Acceptance) checkDrift(ctx context.Context, cp *publish.Checkpoint) (*h
 	fix.Allowed = may && !unfit.Overwrites // another reader may rely on the settings that the fix replaces
 	a.State.Publication = fix
 	return &history.Finding{What: fix.Why}, nil, nil
+}
+
+// leaveOutDropped leaves the outboxes that were dropped out of the plan.
+func (a *Acceptance) leaveOutDropped(ctx context.Context) error {
+	sql, err := a.source.ConnectSQL(ctx, "setup")
+	if err != nil {
+		return err
+	}
+	defer source.CloseSQL(ctx, sql)
+	dropped, err := a.store().FindDropped(ctx, sql)
+	a.source.LeaveOut(dropped)
+	return err
 }
 
 // mayPublish reports whether the configuration and the role's rights let the bridge create or alter a publication of some tables.

@@ -32,6 +32,10 @@ func (a *Acceptance) readWithSlot(ctx context.Context) error {
 		return err
 	}
 
+	if err := a.leaveOutDropped(ctx); err != nil {
+		return err
+	}
+
 	a.setCheckpoint(cp, srv)
 	if a.State.Slot == incident.Held { // nothing is planned beside a bridge
 		return errorpolicy.FromNATS(a.checkHeld(ctx, cp))

@@ -50,6 +50,7 @@ type Facts struct {
 	tablesErr   error
 	described   source.Described
 	locks       pgsession.TableLocks // on outboxes
+	catalog     *slot.Catalog        // nil unless a table is missing: see readDropped
 	yieldErr    error                // why the publication does not yield all outboxes
 	unstarted   bool                 // see isBeforeFirstStart
 	// createsPublication is the table whose fix creates the tables' publication. The check "changes" sets it.
@@ -106,6 +107,7 @@ func readFacts(ctx context.Context, cfg *config.Config, o Options) (*Facts, erro
 	f.readPostgresFacts(ctx)
 	f.awaitPatroni(ctx)
 	f.readNATSFacts(ctx)
+	f.readDropped()
 	if !f.polls() {
 		f.readReplication(ctx)
 	}

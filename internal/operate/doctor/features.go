@@ -23,6 +23,9 @@ func checkFeatures(_ context.Context, f *Facts) []Finding {
 		if o.Features == nil {
 			return nil
 		}
+		if o.IsDropped() {
+			return one(notChecked("the table does not exist (table)"))
+		}
 		return withRealGeometries(ctx, f.sql, f.config, f.tables, o, f.features(ctx, i, o).of(o.Features.Table))
 	})
 	all = append(all, f.eachOutbox(pairingOf)...)

@@ -33,6 +33,9 @@ func checkPolling(ctx context.Context, f *Facts) []Finding {
 func (f *Facts) polling(ctx context.Context, i int, o *source.Outbox, publications []string) []Finding {
 	name := o.Table.Name
 	t := f.tables[name]
+	if o.IsDropped() {
+		return one(f.droppedOutbox(ctx, name))
+	}
 	if t == nil || !t.exists {
 		return one(noTable(name, "the table does not exist", "outboxes[].table"))
 	}

@@ -26,6 +26,9 @@ func checkTables(_ context.Context, f *Facts) []Finding {
 		return one(couldNotCheck("the tables", f.tablesErr))
 	}
 	return f.eachOutbox(func(ctx context.Context, f *Facts, _ int, o *source.Outbox) []Finding {
+		if o.IsDropped() {
+			return one(f.droppedOutbox(ctx, o.Table.Name))
+		}
 		return one(f.publishable(ctx, o.Table.Name))
 	})
 }

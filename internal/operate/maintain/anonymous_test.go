@@ -70,8 +70,8 @@ func TestAnonymousRolesGetNothingThatTidegateCreates(t *testing.T) {
 			const may = "has_table_privilege('anon', oid, CASE relkind WHEN 'v' THEN 'TRIGGER' ELSE 'SELECT, INSERT, UPDATE' END)"
 			for query, want := range map[string]string{
 				created + may: tt.open,
-				created + "NOT " + strings.Replace(may, "anon", "own_service", 1): "",
-				"SELECT count(*)::text FROM outbox":                               "1",
+				created + "NOT " + strings.Replace(may, "anon", "own_service", 1):                                                         "",
+				"SELECT count(*)::text FROM outbox":                                                                                       "1",
 				"SELECT has_function_privilege('anon', tgfoid, 'EXECUTE')::text FROM pg_trigger WHERE tgname = 'tidegate_capture_insert'": "false",
 			} {
 				if got := testkit.Value[string](t, url, query); got != want {

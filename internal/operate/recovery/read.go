@@ -141,6 +141,9 @@ func (r *Recovery) readOnce(ctx context.Context, stuck bool) error {
 	}
 	s.KeepsSlot = s.KeepsSlot && s.Slot != incident.Stuck
 
+	if _, err := r.verifier.LeaveOutDropped(ctx); err != nil {
+		return err
+	}
 	if err := r.readOutboxes(ctx); err != nil {
 		return err
 	}
@@ -204,7 +207,7 @@ func (r *Recovery) readOutboxes(ctx context.Context) error {
 
 	for _, o := range r.verifier.Source.Outboxes {
 		t := described.Fitting(o)
-		out := incident.Outbox{Table: o.Table.Name, Stream: o.StreamName, Kept: o.Replayable() == nil, LeftNeedsWAL: o.LeftNeedsWAL()}
+		out := incident.Outbox{Table: o.Table.Name, Stream: o.StreamName, Kept: o.Replayable() == nil, Dropped: o.IsDropped(), LeftNeedsWAL: o.LeftNeedsWAL()}
 		if out.Kept {
 			grants, err := grantsToRead(ctx, sql, o)
 			if err != nil {

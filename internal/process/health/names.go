@@ -18,7 +18,7 @@ const (
 )
 
 // The names of restrictions, which need attention although the bridge publishes. docs/alerts.md explains each. ProblemMapping, ProblemLock,
-// ProblemOutbox, ProblemDropped, ProblemForeign, ProblemMark, ProblemGeometry and ProblemCopy may be followed by a space and the table or copy that they concern, and ProblemRecord is
+// ProblemOutbox, ProblemDropped, ProblemFeatures, ProblemForeign, ProblemMark, ProblemGeometry and ProblemCopy may be followed by a space and the table or copy that they concern, and ProblemRecord is
 // followed by its key.
 const (
 	ProblemGap        = "gap"
@@ -29,8 +29,9 @@ const (
 	ProblemMapping    = "mapping"
 	ProblemKey        = "key" // a table does not fit a key of its outbox that a slot does not need
 	ProblemLock       = "lock"
-	ProblemOutbox     = "outbox"  // a polled outbox is stopped by an error, while the others are published
-	ProblemDropped    = "dropped" // an outbox that a slot has published was dropped
+	ProblemOutbox     = "outbox"   // a polled outbox is stopped by an error, while the others are published
+	ProblemDropped    = "dropped"  // an outbox that a slot has published was dropped
+	ProblemFeatures   = "features" // with a slot, the table of an outbox's features was dropped or renamed
 	ProblemForeign    = "foreign"
 	ProblemMark       = "mark" // the mark of a polled outbox is a new column, without the marks or the privilege of the former one
 	ProblemRecord     = "record"
@@ -45,6 +46,9 @@ const (
 
 // Dropped returns the name of ProblemDropped for a table.
 func Dropped(table string) string { return ProblemDropped + " " + table }
+
+// Features returns the name of ProblemFeatures for an outbox.
+func Features(outbox string) string { return ProblemFeatures + " " + outbox }
 
 // LockOn returns the name of ProblemLock for one table.
 func LockOn(table string) string { return ProblemLock + " on " + table }

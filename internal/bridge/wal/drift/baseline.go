@@ -73,6 +73,7 @@ func (m *Monitor) loadBaseline(cp *publish.Checkpoint) error {
 	if saved == nil {
 		return errorpolicy.FromNATS(err)
 	}
+	m.recalled = saved
 	if baseline := saved.Only(m.source.Slot.Tables); baseline != nil && baseline.At.After(m.lastGood.At) {
 		m.baseline = baseline
 		m.lastGood = Point{baseline.At, baseline.LSN}
@@ -82,7 +83,7 @@ func (m *Monitor) loadBaseline(cp *publish.Checkpoint) error {
 
 // CheckSince returns the drift since the checkpoint, or nil, and the catalog with which the bridge compares once the drift is
 // accepted. Drift that still leaves rows out cannot be accepted. It is returned as an error. CheckSince takes no lock and replaces the
-// baseline, so no session may use the monitor meanwhile. It passes the dropped outboxes to Source.LeaveOut.
+// baseline, so no session may use the monitor meanwhile.
 func (m *Monitor) CheckSince(ctx context.Context, cp *publish.Checkpoint) (*history.Finding, json.RawMessage, error) {
 	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 	defer cancel()
@@ -92,12 +93,10 @@ func (m *Monitor) CheckSince(ctx context.Context, cp *publish.Checkpoint) (*hist
 	}
 	defer source.CloseSQL(ctx, sql)
 	damaged := m.loadBaseline(cp)
-	dropped, err := m.source.EnsureRemaining(ctx, sql, m.baseline, m.source.Slot.Tables, false)
-	m.source.LeaveOut(dropped)
-	if err != nil {
+	if err := m.source.EnsureRemaining(ctx, sql, m.known(), m.source.Slot.Tables, false); err != nil {
 		return nil, nil, fixFirst(err)
 	}
-	if err := errors.Join(damaged, m.readOutboxColumns(ctx, sql), m.readUncounted(ctx, sql)); err != nil {
+	if err := errors.Join(damaged, m.readOutboxColumns(ctx, sql), m.readDeparted(ctx, sql, 0)); err != nil {
 		return nil, nil, err
 	}
 	return m.checkTwice(ctx, sql)

@@ -28,6 +28,9 @@ import (
 
 // Monitor checks the publication and the tables of one source.
 type Monitor struct {
+	// MayHaveParked reports whether rows of a table may be parked. It is set before Begin. If it is nil, they may.
+	MayHaveParked func(ctx context.Context, table string) bool
+
 	source *source.Source
 
 	// lock is held during a check. It guards the fields up to verified.
@@ -38,9 +41,10 @@ type Monitor struct {
 	server string
 	// baseline is the last catalog that yielded every row.
 	baseline *slot.Catalog
-	// recalled is set by Recall.
+	// recalled is the checkpoint's whole catalog, or what Recall has set.
 	recalled *slot.Catalog
-	// uncounted is slot.Catalog.Uncounted for the session.
+	// removed and uncounted are set by readDeparted.
+	removed   slot.Dropped
 	uncounted []string
 	// last is the last catalog that was read.
 	last *slot.Catalog
@@ -129,12 +133,12 @@ func (m *Monitor) Begin(ctx context.Context, sql *pgx.Conn, srv *slot.Server, cp
 	if err := m.loadBaseline(cp); err != nil {
 		return err
 	}
-	if err := m.readUncounted(ctx, sql); err != nil {
-		return err
-	}
 	m.confirmedAtStart = 0
 	if srv.Slot != nil {
 		m.confirmedAtStart = srv.Slot.Confirmed
+	}
+	if err := m.readDeparted(ctx, sql, m.confirmedAtStart); err != nil {
+		return err
 	}
 	columnsErr := m.readOutboxColumns(ctx, sql) // drift is reported first, because it may be the cause
 	if columnsErr != nil && sql.IsClosed() {
@@ -169,7 +173,7 @@ func (m *Monitor) check(ctx context.Context, sql *pgx.Conn) error {
 	if err != nil {
 		return err
 	}
-	now.Uncounted = m.uncounted
+	m.addDeparted(now)
 	last := m.last
 	m.last = now
 	if m.baseline == nil || last == nil || !m.baseline.Equal(now) {
@@ -200,7 +204,7 @@ func (m *Monitor) check(ctx context.Context, sql *pgx.Conn) error {
 // An unfit publication is not reported as a loss of rows if there is no baseline, if the baseline is of another publication, or if only new
 // tables are concerned. Its error is then returned as it is. A source without outboxes gets errorpolicy.ErrNoPublication in place of drift.
 func (m *Monitor) compare(ctx context.Context, sql *pgx.Conn, now *slot.Catalog) error {
-	_, err := m.source.EnsureRemaining(ctx, sql, m.known(), m.source.Slot.Tables, false)
+	err := m.source.EnsureRemaining(ctx, sql, m.known(), m.source.Slot.Tables, false)
 	var missing *slot.DriftError
 	switch {
 	case len(m.source.Slot.Tables) == 0 && errors.As(err, &missing):
@@ -218,7 +222,7 @@ func (m *Monitor) compare(ctx context.Context, sql *pgx.Conn, now *slot.Catalog)
 	case sql.IsClosed(): // a second check would only say that, and hide the cause
 		return err
 	default: // the publication is unfit, which is drift only if it concerns the tables of the baseline
-		_, known := m.source.EnsureRemaining(ctx, sql, m.baseline, m.baseline.Names(), false)
+		known := m.source.EnsureRemaining(ctx, sql, m.baseline, m.baseline.Names(), false)
 		if known == nil {
 			known = m.baseline.Compare(now)
 		}

@@ -3,10 +3,13 @@ package drift
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -20,8 +23,24 @@ func (m *Monitor) known() *slot.Catalog { return cmp.Or(m.baseline, m.recalled) 
 // Baseline returns the last catalog that yielded every row, or nil. No session may use the monitor meanwhile.
 func (m *Monitor) Baseline() *slot.Catalog { return m.baseline }
 
-// Dropped returns the outboxes that the check has found dropped.
-func (c *Catalog) Dropped() slot.Dropped { return c.catalog.Dropped() }
+// Seen returns the catalog that the check has read. The caller must not change it.
+func (c *Catalog) Seen() *slot.Catalog { return c.catalog }
+
+// HasLostFeatures reports whether the features of an outbox are gone for good now.
+func (m *Monitor) HasLostFeatures(ctx context.Context, o *source.Outbox) (lost bool, err error) {
+	if err := m.acquire(ctx); err != nil {
+		return false, err
+	}
+	known := m.known()
+	m.release()
+
+	err = m.ask(ctx, func(ctx context.Context, sql *pgx.Conn) error {
+		now, err := m.source.ReadCatalog(ctx, sql, known)
+		lost = err == nil && o.HasLostFeatures(now)
+		return err
+	})
+	return lost, err
+}
 
 // warnDropped logs each dropped outbox once.
 func (m *Monitor) warnDropped(now *slot.Catalog) {
@@ -34,22 +53,49 @@ func (m *Monitor) warnDropped(now *slot.Catalog) {
 	}
 }
 
-// readUncounted sets m.uncounted. A table that no publication has any more keeps its former role, because the slot still sends its earlier rows.
-func (m *Monitor) readUncounted(ctx context.Context, sql *pgx.Conn) error {
-	if m.source.Slot.Features == "" {
-		return nil
-	}
-	published, err := m.source.PublishedTables(ctx, sql, "")
-	if err != nil {
+// readDeparted sets what the catalogs of a session must remember of tables that are gone, because the slot still sends their earlier rows.
+// confirmed is the slot's position, or 0.
+func (m *Monitor) readDeparted(ctx context.Context, sql *pgx.Conn, confirmed decoder.LSN) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
+	defer cancel()
+	if m.removed, err = m.recalled.FindRemoved(ctx, sql, m.source.Slot.Tables); err != nil {
 		return err
 	}
-
-	known := m.known()
-	m.uncounted = slices.DeleteFunc(slices.Clone(m.source.Slot.FeatureTables), func(table string) bool {
-		if counted, listed := published.Counted[table]; listed {
-			return counted
-		}
-		return known == nil || !slices.Contains(known.Uncounted, table)
+	maps.DeleteFunc(m.removed, func(table string, drop slot.Drop) bool {
+		return confirmed >= drop.Before && m.MayHaveParked != nil && !m.MayHaveParked(ctx, table)
 	})
+
+	m.uncounted = nil
+	var published source.PublishedTables
+	if m.source.Slot.Features != "" {
+		if published, err = m.source.PublishedTables(ctx, sql, ""); err != nil {
+			return err
+		}
+	}
+	for _, table := range m.source.Slot.FeatureTables {
+		if counted, listed := published.Counted[table]; listed && !counted {
+			m.uncounted = append(m.uncounted, table)
+		}
+	}
+	if m.known() == nil {
+		return nil
+	}
+	for table, was := range m.known().Features { // one that no publication has any more keeps its role
+		_, listed := published.Counted[table]
+		maySend := len(m.removed) > 0 || slices.Contains(m.source.Slot.FeatureTables, table)
+		if was.Uncounted && !listed && maySend {
+			m.uncounted = append(m.uncounted, table)
+		}
+	}
 	return nil
+}
+
+// addDeparted adds the results of readDeparted to a catalog.
+func (m *Monitor) addDeparted(now *slot.Catalog) {
+	now.Removed = m.removed
+	for _, name := range m.uncounted {
+		t := now.Features[name]
+		t.Uncounted = true
+		now.Features[name] = t
+	}
 }

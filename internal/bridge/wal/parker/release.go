@@ -12,6 +12,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/bucket"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
@@ -384,7 +385,7 @@ func (p *Parker) parkAgain(r *inflight.Row, now time.Time) bool {
 			kept.Revision, kept.stateWrite = seq, nil
 			p.clearBusy(kept, now)
 		})
-	case kept.mustRegroup(own, why != nil):
+	case !instance.IsRefusedLookup(why) && kept.mustRegroup(own, why != nil): // a refusal is no fault of this row
 		kept.Aggregate = parking.AggregateOf(r.Pub.Aggregate)
 		kept.Late = r.Event.Late
 		kept.AggregateType, kept.AggregateID = string(r.Event.AggregateType), string(r.Event.AggregateID)

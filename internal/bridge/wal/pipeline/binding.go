@@ -102,6 +102,13 @@ func (r *receiver) bind(rel *decoder.Relation) *tableBinding {
 		b.binding, _ = b.outbox.Table.Bind(rel)
 		b.drift = &event.SchemaError{Table: b.outbox.Table.Name, Reason: "it was renamed to " + name}
 		b.formerName = r.begin.FinalLSN < r.namedAt
+	case r.removed[rel.OID] != nil:
+		b.outbox = r.removed[rel.OID]
+		b.binding, _ = b.outbox.Table.Bind(rel)
+		b.drift = &event.SchemaError{
+			Table:  b.outbox.Table.Name,
+			Reason: "it was dropped, and left outboxes before this row was published: list it there again and restart the bridge, or discard the row",
+		}
 	case b.role == roleFeaturesOnly, b.features != nil: // it is sent for its geometries
 	case b.role == rolePublishedTable, r.tables[rel.OID] != nil: // it is sent for its changes
 	case !r.warned[name]:

@@ -39,9 +39,6 @@ func (s *Session) watchDrift(work context.Context) error {
 		return s.unverified() || commitWaits, nil
 	}
 	return s.o.Postgres.Drift.Watch(work, due, func(err error) {
-		if seen := s.o.Postgres.Drift.Verified(); seen != nil {
-			s.Resources.ShowDropped(seen.Dropped())
-		}
 		if err == nil {
 			s.health().Clear(health.ProblemDrift)
 			return

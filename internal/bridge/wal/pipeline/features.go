@@ -50,22 +50,9 @@ func (s *Session) ReadTables(ctx context.Context, sql *pgx.Conn) (err error) {
 		if s.receiver.published, err = b.Source.PublishedTables(ctx, sql, s.slot.Changes); err != nil {
 			return err
 		}
-		s.keepUncounted()
 	}
+	s.keepDeparted()
 	return nil
-}
-
-// keepUncounted keeps a dropped table of features from counting in outbox positions. No publication has it any more, but the slot still
-// sends its earlier inserts, and the rows behind them must get the same positions as before the drop.
-func (s *Session) keepUncounted() {
-	if s.o.Catalog == nil {
-		return
-	}
-	for _, table := range s.o.Catalog.Uncounted {
-		if _, listed := s.receiver.published.Counted[table]; !listed {
-			s.receiver.published.Counted[table] = false
-		}
-	}
 }
 
 // canReadFeatures reports whether a session that reads without the features' publication could read it now.

@@ -59,6 +59,8 @@ type receiver struct {
 	// oids holds the outboxes by the OIDs that their tables had when the session began. A renamed table keeps its OID,
 	// so its rows are still recognized.
 	oids map[uint32]*source.Outbox
+	// removed holds stand-ins for dropped outboxes that are no longer configured, by the OIDs that they had.
+	removed map[uint32]*source.Outbox
 	// namedAt is an LSN at which the tables in oids are known to have had their configured names.
 	namedAt decoder.LSN
 	// columns holds the columns that each outbox had at namedAt. An outbox whose columns did not fit its configured

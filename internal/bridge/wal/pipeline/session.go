@@ -136,6 +136,9 @@ type Session struct {
 
 	// Spawn runs a function in a goroutine of the session. Its ctx ends with the session, and Run waits for it to return.
 	Spawn func(func(context.Context))
+
+	// unread has as its keys the outboxes whose rows were parked because of a refused look-up. Any goroutine may use it.
+	unread sync.Map
 }
 
 // These methods are short names for the resources that a session uses most.
@@ -343,6 +346,7 @@ func (s *Session) prepare(ctx context.Context) (err error) {
 		return err
 	}
 	if s.transformer.Lookup != nil {
+		s.isolateLookups()
 		s.in.LongAt = 2 * lookup.MostRows // a whole look-up, with a milestone after each row
 	}
 	s.transformer.visibility = visibility{server: s.o.Postgres.Server, walsender: s.Walsender, log: s.Log}
@@ -381,6 +385,7 @@ func (s *Session) publish(ctx context.Context, start func(func(context.Context) 
 	}
 	start(s.watchDrift)
 	start(s.watchStreams)
+	start(s.watchDeparted)
 	if s.receiver.parts.checks != nil {
 		start(s.watchOutboxParts)
 	}

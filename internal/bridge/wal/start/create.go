@@ -30,7 +30,7 @@ func (s *Starter) createSlot(ctx context.Context, lock *slotlock.Lock, next pipe
 		return nil, err
 	}
 	known := publishedBefore(next, found.checkpoint)
-	if _, err := s.source.EnsureRemaining(ctx, sql, known, s.source.Slot.Tables, s.config.Slot.Create); err != nil {
+	if err := s.source.EnsureRemaining(ctx, sql, known, s.source.Slot.Tables, s.config.Slot.Create); err != nil {
 		return nil, err
 	}
 	if err := s.source.EnsureFeatures(ctx, sql, known, s.config.Slot.Create); err != nil {

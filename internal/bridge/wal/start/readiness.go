@@ -90,8 +90,9 @@ func (c *standbyCheck) run(ctx context.Context) error {
 		return err
 	}
 
-	known, _ := history.CatalogOf(cp) // the checks of the configuration report a damaged one
-	r.ShowDropped(known.Dropped())
+	if known, _ := history.CatalogOf(cp); known != nil { // the checks of the configuration report a damaged one
+		r.ShowDropped(known, cp.Confirmable)
+	}
 
 	if began := time.Now(); began.After(c.due) {
 		shared, err := s.fitness.Standby(ctx, sql, r.Conn, cp)

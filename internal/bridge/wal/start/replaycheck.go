@@ -3,6 +3,7 @@ package start
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 
 	"github.com/jackc/pgx/v5"
@@ -35,7 +36,7 @@ func (s *Starter) checkReplay(ctx context.Context, sql *pgx.Conn, srv *slot.Serv
 	}
 	known := publishedBefore(pipeline.ModeReplay, cp)
 	if exists || !s.config.Slot.Create {
-		if _, err := s.source.EnsureRemaining(ctx, sql, known, s.source.Slot.Tables, false); err != nil {
+		if err := s.source.EnsureRemaining(ctx, sql, known, s.source.Slot.Tables, false); err != nil {
 			return err
 		}
 	}
@@ -43,7 +44,7 @@ func (s *Starter) checkReplay(ctx context.Context, sql *pgx.Conn, srv *slot.Serv
 	if err != nil {
 		return err
 	}
-	s.source.LeaveOut(now.Dropped())
+	s.source.LeaveOut(slices.Collect(maps.Keys(now.Dropped())))
 
 	tx, err := outboxsql.BeginRead(ctx, sql)
 	if err != nil {

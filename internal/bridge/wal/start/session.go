@@ -45,6 +45,7 @@ func (s *Starter) runSession(ctx context.Context, lock *slotlock.Lock, next pipe
 	}
 
 	s.drift.Recall(publishedBefore(next, cp))
+	s.drift.MayHaveParked = s.mayHaveParked
 
 	// 2. Create the slot, or check the publications of the existing slot.
 	if next.MakesSlot() && !s.replayKeepsSlot(found) {
@@ -103,7 +104,7 @@ func (s *Starter) runSession(ctx context.Context, lock *slotlock.Lock, next pipe
 		return err
 	}
 	o.Catalog = s.drift.Baseline()
-	s.res.ShowDropped(o.Catalog.Dropped())
+	s.showDeparted(&o)
 	session := pipeline.NewSession(s.res, o)
 	session.UseCopier(tablecopy.New)
 	if err := session.ReadTables(ctx, sql); err != nil {
@@ -141,7 +142,10 @@ func (s *Starter) sessionOptions(lock *slotlock.Lock, next pipeline.StartMode, f
 		Parker:       parker.New,
 		OldRows:      oldrows.CopyAll,
 		ReplayOnly:   s.replayOnly(),
-		Postgres:     pipeline.Postgres{Connect: found.connectSlot(lock), WatchShutdown: watchShutdown, Drift: s.drift, Tables: s.tableWatcher, Server: s.drift},
+		Postgres: pipeline.Postgres{
+			Connect: found.connectSlot(lock), WatchShutdown: watchShutdown, Drift: s.drift, Tables: s.tableWatcher, Server: s.drift,
+			HasLostFeatures: s.drift.HasLostFeatures,
+		},
 	}
 	if s.replayKeepsSlot(found) {
 		o.OldRows = s.replayOptions().LeaveGapOpen

@@ -18,21 +18,11 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
 	"github.com/tidegate-cdc/tidegate/internal/text/units"
 	"github.com/tidegate-cdc/tidegate/publish"
-	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 // isFirst reports whether nothing was published from a slot yet.
 func isFirst(mode pipeline.StartMode) bool {
 	return mode != pipeline.ModeResume && mode != pipeline.ModeReplay
-}
-
-// publishedBefore returns the catalog by which a start recognizes dropped outboxes. It is nil at a first start, which needs every outbox.
-func publishedBefore(mode pipeline.StartMode, cp *publish.Checkpoint) *slot.Catalog {
-	if isFirst(mode) {
-		return nil
-	}
-	known, _ := history.CatalogOf(cp) // without it, a missing outbox is refused
-	return known
 }
 
 // checkOutboxesKept returns an error if tables have displaced the default outbox of a source that has published it. Its rows would be

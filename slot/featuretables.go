@@ -1,0 +1,59 @@
+package slot
+
+import (
+	"context"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
+)
+
+// FeatureTable is what a Catalog knows of a table or view of features.
+type FeatureTable struct {
+	// OID is the one that the table had when it was last seen. It is 0 for a view, because the features outlast its drop.
+	OID uint32 `json:"oid,omitempty"`
+	// Uncounted means that only the features' publication had the table, so that its inserts do not count in outbox positions. After a
+	// drop, nothing else shows that.
+	Uncounted bool `json:"uncounted,omitempty"`
+
+	// Absent means that nothing has its name, and Dropped that its OID is gone too.
+	Absent  bool `json:"-"`
+	Dropped bool `json:"-"`
+}
+
+// ReadFeatures sets c.Features for the named tables, without Uncounted. It leaves out those that neither exist, nor are known to
+// an earlier catalog, which may be nil.
+func (c *Catalog) ReadFeatures(ctx context.Context, conn *pgx.Conn, before *Catalog, tables []string) error {
+	c.Features = map[string]FeatureTable{}
+	if len(tables) == 0 {
+		return nil
+	}
+	var known map[string]FeatureTable
+	if before != nil {
+		known = before.Features
+	}
+	former := make([]uint32, len(tables))
+	for i, name := range tables {
+		former[i] = known[name].OID
+	}
+
+	const query = `SELECT named.name, found.oid IS NULL,
+			CASE WHEN found.oid IS NULL THEN named.former WHEN found.relkind IN ('r', 'p') THEN found.oid ELSE 0::oid END,
+			found.oid IS NULL AND named.former <> 0 AND NOT EXISTS (SELECT FROM pg_class WHERE oid = named.former)
+		FROM unnest($1::text[], $2::oid[]) AS named (name, former) LEFT JOIN pg_class found ON found.oid = (` + pgcatalog.OIDOfNamed + `)`
+	var (
+		name string
+		t    FeatureTable
+	)
+	rows, _ := conn.Query(ctx, query, tables, former) // ForEachRow returns the error
+	_, err := pgx.ForEachRow(rows, []any{&name, &t.Absent, &t.OID, &t.Dropped}, func() error {
+		if _, isKnown := known[name]; isKnown || !t.Absent {
+			c.Features[name] = t
+		}
+		return nil
+	})
+	if err != nil {
+		return named("look for the tables of features", classify(err, Config{Publication: c.name}))
+	}
+	return nil
+}
