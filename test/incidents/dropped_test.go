@@ -33,7 +33,7 @@ func newDeparture(t *testing.T, mode env.Mode, entry string) departure {
 	t.Helper()
 	return departure{t: t, System: env.New(t, env.Options{
 		Mode: mode, Config: strings.Replace(env.Config, "outboxes: [", "outboxes: ["+entry, 1),
-		Migrations: migrations.Options{PostGIS: entry != goneEntry}, Setup: "CREATE TABLE gone (LIKE outbox INCLUDING ALL)",
+		Migrations: migrations.Options{CreatePostGIS: entry != goneEntry}, Setup: "CREATE TABLE gone (LIKE outbox INCLUDING ALL)",
 	})}
 }
 
