@@ -56,9 +56,14 @@ func TestClientsOfOneSessionKeepTheirSettings(t *testing.T) {
 		current_setting('transaction_isolation'), current_setting('transaction_read_only'), current_setting('statement_timeout'), repeat('.', 99999))`
 	ours, reference := connect(t, pooled), connect(t, direct)
 	for _, mode := range []pgx.QueryExecMode{pgx.QueryExecModeExec, pgx.QueryExecModeSimpleProtocol} {
-		for _, step := range []string{"-- ping", "BEGIN", "COMMIT", "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY", "ROLLBACK"} {
-			exec(t, ours, step)
-			exec(t, reference, step)
+		for _, step := range []string{"ping", "BEGIN", "COMMIT", "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY", "ROLLBACK"} {
+			for _, conn := range []*pgx.Conn{ours, reference} {
+				if step != "ping" {
+					exec(t, conn, step)
+				} else if err := conn.Ping(t.Context()); err != nil {
+					t.Fatal(err)
+				}
+			}
 			if got, want := text(t, ours, mode, view), text(t, reference, mode, view); got != want {
 				t.Errorf("%v after %s: got %.120s, want %.120s", mode, step, got, want)
 			}
