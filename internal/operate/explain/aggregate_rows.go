@@ -124,7 +124,7 @@ func (t *tracing) findSimilar(ctx context.Context) {
 func (t *tracing) noteSimilar(typ, id string) {
 	const most = 5
 	parts := pgarray.Elements(id)
-	similar := id == t.id && typ != t.typ || len(parts) > 1 && parts[len(parts)-1] == t.id
+	similar := id == t.id && typ != t.typ || typ == t.typ && len(parts) > 1 && parts[len(parts)-1] == t.id
 	if !similar || len(t.out.Similar) == most {
 		return
 	}
