@@ -1,6 +1,8 @@
 package main
 
 import (
+	"cmp"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -11,6 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/pg/sqlcaution"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 	"github.com/tidegate-cdc/tidegate/internal/text/short"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
 // printInitReport prints what was written, what each table will send, and what to do next.
@@ -26,10 +29,9 @@ func printInitReport(out *screen.Screen, r *setup.Report) {
 		out.Verdict(screen.Good, "", "Wrote "+r.File+". The database was not changed.")
 	}
 
-	for i := range all {
-		if all[i].Summary == nil {
-			printFound(out, &all[i])
-		}
+	for _, alike := range units.Group(slices.DeleteFunc(all, func(o setup.Found) bool { return o.Summary != nil }), likeness) {
+		printFound(out, &alike[0])
+		printAlike(out, alike[0].Table, alike[1:])
 	}
 	printMatched(out, r.Tables)
 
@@ -63,8 +65,47 @@ func printNote(out *screen.Screen, note string, outboxes []setup.Found) {
 	out.Say("%s", note)
 }
 
-func printFound(out *screen.Screen, o *setup.Found) {
+// likeness is equal for outboxes that differ only in their schemas and their rows.
+func likeness(o setup.Found) string {
+	if o.Kind == "table" {
+		return o.Table
+	}
+	o.Message, o.Existing = nil, ""
+	if o.Empty {
+		o.Problem = ""
+	}
+	facts := factsOf(&o, false)
+	schema, name, _ := strings.Cut(o.Table, ".")
+	return name + " " + o.Kind + strings.NewReplacer(schema+".", ".", "{value: "+schema+"}", "").Replace(fmt.Sprint(facts))
+}
+
+// printAlike prints only the rows of outboxes that are like the first one.
+func printAlike(out *screen.Screen, first string, others []setup.Found) {
+	if len(others) == 0 {
+		return
+	}
 	var facts screen.Facts
+	for _, o := range others {
+		rows := cmp.Or(o.Existing, "like the first")
+		if o.Plan != nil {
+			rows = "the first start " + strings.Join(o.Plan.Rows(), "; ")
+		}
+		facts.AddAll(screen.Printable(o.Table), rows)
+	}
+	out.Facts(fmt.Sprintf("found %d more outboxes like %s, each with its own schema", len(others), first), facts)
+}
+
+func printFound(out *screen.Screen, o *setup.Found) {
+	kinds := map[string]string{
+		"event":   "an outbox of events",
+		"feature": "an outbox of map features",
+		"table":   "a table whose changes are published",
+	}
+	out.Facts("found "+o.Table+", "+kinds[o.Kind], factsOf(o, true))
+}
+
+// factsOf returns what init has found out about a table. withCounts adds how many rows the first start publishes.
+func factsOf(o *setup.Found, withCounts bool) (facts screen.Facts) {
 	facts.AddAll("framework", o.Framework)
 	addGuesses(&facts, o)
 	addSample(&facts, o)
@@ -72,7 +113,9 @@ func printFound(out *screen.Screen, o *setup.Found) {
 	if p := o.Plan; p == nil {
 		facts.AddAll("existing rows", o.Existing)
 	} else {
-		facts.AddAll("first start", p.Rows()...)
+		if withCounts {
+			facts.AddAll("first start", p.Rows()...)
+		}
 		facts.AddAll("check", p.Doubts()...)
 		facts.AddAll("polling then", p.Writes)
 		facts.AddAll("not published", columnsText(p.Unused))
@@ -85,13 +128,7 @@ func printFound(out *screen.Screen, o *setup.Found) {
 	for _, q := range o.Questions {
 		facts.AddAll("question", q.Text)
 	}
-
-	kinds := map[string]string{
-		"event":   "an outbox of events",
-		"feature": "an outbox of map features",
-		"table":   "a table whose changes are published",
-	}
-	out.Facts("found "+o.Table+", "+kinds[o.Kind], facts)
+	return facts
 }
 
 // addGuesses adds the keys that differ from their defaults.

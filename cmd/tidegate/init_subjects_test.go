@@ -84,3 +84,22 @@ func TestInitSkipsANewEventStoreBesideAnOutbox(t *testing.T) {
 	testkit.Exec(t, url, "CREATE TABLE event_log (id serial PRIMARY KEY, aggregate_type text, aggregate_id text, event_type text, payload jsonb)")
 	want("published, beside a new log", 2, true, "")
 }
+
+func TestInitSaysOnceWhatTheOutboxesOfTenantsHaveAlike(t *testing.T) {
+	t.Parallel()
+	url := testkit.SharedPostgres(t).PlainDatabase(t)
+	for _, schema := range []string{"a", "b", "c", "d"} {
+		testkit.Exec(t, url, "CREATE SCHEMA "+schema+"; CREATE TABLE "+schema+`.outbox (id serial PRIMARY KEY, aggregate_type text NOT NULL,
+			aggregate_id text NOT NULL, event_type text NOT NULL, payload jsonb)`)
+	}
+	testkit.Exec(t, url, "INSERT INTO c.outbox VALUES (1, 'job', '1', 'Moved', '{}'); ALTER TABLE d.outbox RENAME payload TO body")
+	outboxes, output := initOver(t, "", "--url", url, "--nats-url", testkit.NATS(t).URL())
+	for _, want := range []string{"found a.outbox,", "found 2 more outboxes like a.outbox", "c.outbox  the first start publishes 1 row", "found d.outbox,"} {
+		if !strings.Contains(output, want) {
+			t.Errorf("%q is missing", want)
+		}
+	}
+	if t.Failed() || len(outboxes) != 4 || strings.Count(output, "Another schema has") != 2 {
+		t.Errorf("%d outboxes, and the output:\n%s", len(outboxes), output)
+	}
+}

@@ -10,6 +10,8 @@ import (
 	"unicode"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
 // Draft is the content of a new configuration file.
@@ -81,7 +83,9 @@ func (d Draft) Write(w io.Writer) error {
 	} else {
 		p.WriteString(shortHead)
 	}
-	p.notes("", d.Notes)
+	for _, note := range d.Notes {
+		p.comment("", "! "+note)
+	}
 
 	for top, keys := range groupsOf(Keys()) {
 		p.heading = strings.TrimSuffix(top, "[]") + ":\n"
@@ -166,21 +170,29 @@ func (p *draftPage) comment(indent, text string) {
 	p.WriteString(line + "\n")
 }
 
-func (p *draftPage) notes(indent string, notes []string) {
-	for _, note := range notes {
-		p.comment(indent, "! "+note)
-	}
-}
-
 // items writes the items of a list. indent is live or commentedOut. Only the first live item is annotated.
+// A note that many items have stands above the first of them.
 func (p *draftPage) items(keys []Key, indent string, items []DraftItem) {
+	tablesOf := map[string][]string{}
+	for _, item := range items {
+		for _, note := range item.Notes {
+			tablesOf[note] = append(tablesOf[note], item.Values["table"])
+		}
+	}
+
 	for i, item := range items {
 		first := i == 0 && indent == live
 		p.begin()
 		if !first {
 			p.WriteString("\n")
 		}
-		p.notes("  ", item.Notes)
+		for _, note := range item.Notes {
+			if tables := tablesOf[note]; len(tables) < 3 {
+				p.comment("  ", "! "+note)
+			} else if tables[0] == item.Values["table"] {
+				p.comment("  ", "! For "+new(units.Tables).Name(tables)+": "+note)
+			}
+		}
 		p.keys(keys, indent, item, first && p.annotated)
 		for _, q := range item.Questions {
 			if !q.isInGroup() {

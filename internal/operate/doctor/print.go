@@ -14,6 +14,7 @@ var general = []string{"postgres-messages", "role-monitor", "nats-login", "strea
 
 // Print prints the verdict, and each finding that needs the user, with why it matters and its best fix. With everything, it also prints
 // the routine findings, the fixes of general and of ok ones, and alternatives. Checks that were skipped, or have timed out, for the same reason share one line.
+// Without everything, so do the tables that have the same finding.
 func Print(out *screen.Screen, all []Finding, everything bool) {
 	count := map[Level]int{}
 	for _, f := range all {
@@ -24,6 +25,7 @@ func Print(out *screen.Screen, all []Finding, everything bool) {
 	shown := all
 	if !everything {
 		shown = slices.DeleteFunc(slices.Clone(all), Finding.isRoutine)
+		shown = mergeAlike(shown)
 	}
 	if len(shown) > 0 {
 		out.Break()

@@ -1,6 +1,7 @@
 package doctor_test
 
 import (
+	"fmt"
 	"regexp"
 	"strings"
 	"testing"
@@ -74,5 +75,45 @@ func TestOnlyTheBestFixForThePreviousPlaceIsPrinted(t *testing.T) {
 			}
 			s.checkFix(want)
 		})
+	}
+}
+
+func TestWhatManyOutboxesHaveAlikeIsSaidOnce(t *testing.T) {
+	t.Parallel()
+	s := newTenants(t, "alike", "poll", 6)
+	s.exec("DROP PUBLICATION tidegate")
+	printed := func(everything bool) string {
+		var text strings.Builder
+		out, _, _ := screen.New(&text, &text)
+		doctor.Print(out, s.runDoctor(), everything)
+		return text.String()
+	}
+	const seen = "no index of unpublished rows"
+	shown := printed(false)
+	if strings.Count(shown, seen) != 1 || !strings.Contains(shown, "alike.o2 and 3 more tables  "+seen) || strings.Count(printed(true), seen) != 6 {
+		t.Errorf("want one finding, and with everything six:\n%s", shown)
+	}
+	for _, fix := range regexp.MustCompile(`fix: ((?:CREATE|COMMENT ON) INDEX .*)`).FindAllStringSubmatch(shown, -1) {
+		s.admin(fix[1])
+	}
+	if shown := printed(false); strings.Contains(shown, seen) {
+		t.Errorf("the fix does not serve every table:\n%s", shown)
+	}
+}
+
+func TestFixesOfOtherOwnersAreNotMerged(t *testing.T) {
+	var all []doctor.Finding
+	for i, owner := range []string{"ann", "ann", "bob", "ann"} {
+		table := fmt.Sprint("t", i, ".outbox")
+		all = append(all, doctor.Finding{Check: "table", Object: table, Level: doctor.Fail, Seen: table + " is closed",
+			Fix: []doctor.Step{{Kind: doctor.Do, Text: "as " + owner}, {Kind: doctor.SQL, Text: fmt.Sprint("OPEN ", i)}}})
+	}
+	var text strings.Builder
+	out, _, _ := screen.New(&text, &text)
+	doctor.Print(out, all, false)
+	const want = "table t0.outbox, t1.outbox and t3.outbox <table> is closed fix: as ann fix: OPEN 0; fix: OPEN 1; fix: OPEN 3; " +
+		"fail table t2.outbox t2.outbox is closed fix: as bob fix: OPEN 2;"
+	if !strings.Contains(strings.Join(strings.Fields(text.String()), " "), want) {
+		t.Errorf("the output is:\n%s", &text)
 	}
 }

@@ -45,6 +45,7 @@ func as(role string) Step { return step(Do, "as %s, run:", role) }
 
 // granting returns the steps that give missing grants, each after the role that can give it.
 func granting(missing []privilege.Grant) (fix []Step) {
+	missing = privilege.Join(missing)
 	for i, grant := range missing {
 		if i == 0 || grant.Grantor != missing[i-1].Grantor {
 			fix = append(fix, as(grant.Grantor))

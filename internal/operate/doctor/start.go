@@ -70,13 +70,15 @@ func (f *Facts) refusedStart(err error) []Finding {
 }
 
 // readOutboxes returns the steps that let the role read every outbox.
-func readOutboxes(outboxes []*source.Outbox, role string, tables map[string]*tableFacts) (fix []Step) {
+func readOutboxes(outboxes []*source.Outbox, role string, tables map[string]*tableFacts) []Step {
+	var all tableFacts
 	for _, o := range outboxes {
 		if t := tables[o.Table.Name]; t != nil && t.exists {
-			fix = append(fix, letReadAll(role, t)...)
+			all.missing = append(all.missing, t.missing...)
+			all.rowSecurity = all.rowSecurity || t.rowSecurity
 		}
 	}
-	return fix
+	return letReadAll(role, &all)
 }
 
 // letReadAll returns the steps that let the role read a table, and the rows that row security hides.

@@ -63,7 +63,8 @@ func (n Need) values() string {
 	return fmt.Sprintf("(%s, %s, %s, %s)", pgquote.Literal(n.Privilege), schema, pgquote.Literal(name), pgquote.Literal(n.Column))
 }
 
-// MissingSQL returns a query for the grants that a role lacks, with the columns grantor and statement. role is an SQL expression for its name.
+// MissingSQL returns a query for the grants that a role lacks, with the columns grantor and statement, and then the parts of the statement.
+// role is an SQL expression for its name.
 // Roles and tables that do not exist lack nothing. needs must not be empty.
 func MissingSQL(role string, needs []Need) string {
 	rows := make([]string, len(needs))
@@ -75,19 +76,19 @@ func MissingSQL(role string, needs []Need) string {
 
 // In missingSQL, the database's owner takes the place of pg_database_owner, which cannot log in.
 const missingSQL = `SELECT DISTINCT coalesce(nullif(g.owner::regrole::text, 'pg_database_owner'), datdba::regrole::text) AS grantor,
-      format('GRANT %%s TO %%I', g.what, rolname) AS statement
+      format('GRANT %%s %%s TO %%I', g.what, g.object, rolname) AS statement, g.what, g.object, quote_ident(rolname) AS grantee
     FROM (VALUES %s) AS need (privilege, schema, name, col)
     JOIN pg_namespace n ON nspname = need.schema JOIN pg_class c ON relnamespace = n.oid AND relname = need.name
     JOIN pg_roles r ON rolname = %s JOIN pg_database d ON datname = current_database(),
-    LATERAL (SELECT datdba, format('CONNECT ON DATABASE %%I', datname) WHERE NOT has_database_privilege(r.oid, d.oid, 'CONNECT')
-      UNION ALL SELECT nspowner, format('USAGE ON SCHEMA %%I', nspname) WHERE NOT has_schema_privilege(r.oid, n.oid, 'USAGE')
-      UNION ALL SELECT relowner, format('%%s ON %%I.%%I', privilege, nspname, relname)
+    LATERAL (SELECT datdba, 'CONNECT ON DATABASE', format('%%I', datname) WHERE NOT has_database_privilege(r.oid, d.oid, 'CONNECT')
+      UNION ALL SELECT nspowner, 'USAGE ON SCHEMA', format('%%I', nspname) WHERE NOT has_schema_privilege(r.oid, n.oid, 'USAGE')
+      UNION ALL SELECT relowner, privilege || ' ON', format('%%I.%%I', nspname, relname)
         WHERE NOT CASE col WHEN '' THEN has_table_privilege(r.oid, c.oid, privilege) WHEN '*' THEN has_any_column_privilege(r.oid, c.oid, privilege) END
-      UNION ALL SELECT relowner, format('%%s (%%I) ON %%I.%%I', privilege, col, nspname, relname)
+      UNION ALL SELECT relowner, format('%%s (%%I) ON', privilege, col), format('%%I.%%I', nspname, relname)
         WHERE col NOT IN ('', '*') AND NOT has_table_privilege(r.oid, c.oid, privilege) AND has_column_privilege(r.oid, c.oid,
           (SELECT attnum FROM pg_attribute WHERE attrelid = c.oid AND attname = col), privilege) IS NOT TRUE
           AND (privilege <> 'SELECT' OR has_any_column_privilege(r.oid, c.oid, privilege)
-            AND EXISTS (SELECT FROM pg_attribute WHERE attrelid = c.oid AND attname = col))) AS g (owner, what)
+            AND EXISTS (SELECT FROM pg_attribute WHERE attrelid = c.oid AND attname = col))) AS g (owner, what, object)
     ORDER BY grantor, statement DESC`
 
 // Grant is a missing privilege.
@@ -95,6 +96,33 @@ type Grant struct {
 	// Grantor is the role that can run Statement, quoted for SQL where necessary.
 	Grantor   string
 	Statement string
+
+	what, object, grantee string // the parts of Statement, such as SELECT ON, public.outbox and tidegate
+}
+
+// Join returns grants ordered by their grantors, with one statement for three or more that differ only in their table or schema.
+func Join(grants []Grant) (joined []Grant) {
+	kind := func(g Grant) Grant { return Grant{Grantor: g.Grantor, what: g.what, grantee: g.grantee} }
+	objects := map[Grant][]string{}
+	for _, g := range grants {
+		objects[kind(g)] = append(objects[kind(g)], g.object)
+	}
+
+	said := map[string]bool{}
+	for _, g := range grants {
+		if all := objects[kind(g)]; len(all) > 2 {
+			g.Statement = "GRANT " + g.what + " " + strings.Join(slices.Compact(slices.Sorted(slices.Values(all))), ", ") + " TO " + g.grantee
+			objects[kind(g)] = nil
+		} else if all == nil {
+			continue
+		}
+		if !said[g.Statement] {
+			said[g.Statement] = true
+			joined = append(joined, g)
+		}
+	}
+	slices.SortStableFunc(joined, func(a, b Grant) int { return strings.Compare(a.Grantor, b.Grantor) })
+	return joined
 }
 
 // Missing returns the grants that the role of a connection lacks, ordered by their grantors.
@@ -106,7 +134,7 @@ func Missing(ctx context.Context, conn *pgconn.PgConn, needs []Need) ([]Grant, e
 
 	var grants []Grant
 	for _, row := range result.Rows {
-		grants = append(grants, Grant{Grantor: string(row[0]), Statement: string(row[1])})
+		grants = append(grants, Grant{string(row[0]), string(row[1]), string(row[2]), string(row[3]), string(row[4])})
 	}
 	return grants, nil
 }
@@ -143,6 +171,7 @@ func Advice(ctx context.Context, conn *pgconn.PgConn, tables ...string) string {
 // Describe returns grants as advice.
 func Describe(grants []Grant) string {
 	var words []string
+	grants = Join(grants)
 	for i, grant := range grants {
 		if i == 0 || grant.Grantor != grants[i-1].Grantor {
 			words = append(words, "as "+grant.Grantor+", run:")

@@ -17,6 +17,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -47,10 +48,14 @@ func (m *Monitor) driftError(err error, lastGood, now Point) error {
 	if now.LSN == 0 {
 		end = now.At.UTC().Format(time.RFC3339)
 	}
+	names := strings.Join(tables, ", ")
+	if short := new(units.Tables); short.Shortens(len(tables)) {
+		names = short.Name(tables)
+	}
 	return &exitcode.Error{
 		Code: exitcode.Drift,
 		Err: fmt.Errorf("%w: rows of %s committed between %s and %s may be missing in the stream; nothing after %s was confirmed",
-			err, strings.Join(tables, ", "), lastGood, end, max(lastGood.LSN, m.confirmedAtStart)),
+			err, names, lastGood, end, max(lastGood.LSN, m.confirmedAtStart)),
 		Hint: slot.Explain(err) + "; to publish the missing rows, run " + incident.Command + ", and then with --yes" + incident.AfterReset + ". " + m.missingRows(tables, lastGood.At),
 	}
 }
@@ -70,6 +75,9 @@ func (m *Monitor) missingRows(tables []string, from time.Time) string {
 			query += whereRecent(t, from) + " (published rows have a message with Nats-Msg-Id " + msgIDForm(m.source.Config.Source.Name, t) + ")"
 		}
 		queries = append(queries, query)
+	}
+	if len(queries) > 2 {
+		queries = []string{queries[0], fmt.Sprintf("likewise in the other %d tables", len(queries)-1)}
 	}
 	return "If you want to look at the recent rows yourself: " + strings.Join(queries, "; ")
 }
