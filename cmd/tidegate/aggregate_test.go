@@ -41,6 +41,7 @@ func TestAnAggregateBelongsToOneOutbox(t *testing.T) {
 				{"replay --redeliver --dry-run --aggregate a/1", exitcode.Usage, "--aggregate t00.outbox:a/1"},
 				{"replay --all --aggregate a/1", exitcode.Usage, several},
 				{"verify --repair --all --aggregate a/1", exitcode.Usage, several},
+				{"verify --all --aggregate a/1", 0, "t01.outbox"},
 				{"replay --redeliver --aggregate t00.outbox:", exitcode.Usage, "--aggregate is empty"},
 				{"replay --redeliver --dry-run --aggregate t01.outbox:a/1", 0, "2 rows would be"},
 				{"replay --redeliver --dry-run --aggregate a/1 --from-id t00.outbox:1", 0, "1 row would be"},

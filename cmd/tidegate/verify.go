@@ -98,8 +98,10 @@ func newVerifyCmd(s *settings) *cobra.Command {
 				if err := f.leaveOutDropped(ctx, v); err != nil {
 					return err
 				}
-				if err := f.checkAggregate(ctx, v, window, true); err != nil {
-					return err
+				if f.repair { // a comparison changes nothing, and names each outbox
+					if err := f.checkAggregate(ctx, v, window, true); err != nil {
+						return err
+					}
 				}
 				return f.verify(ctx, cmd, v, window)
 			})
