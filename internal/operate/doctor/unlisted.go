@@ -9,7 +9,8 @@ import (
 )
 
 // unlistedQuery returns the tables that are like the outboxes $1, and whether one is like several of them. A table is like one outbox if it has
-// its name and its columns, and like several if it has either. Left out are the tables $2, partitions, children of outboxes, and the tables of other
+// its name and its columns, or lacks only one, such as the tenant of a shared outbox. It is like several if it has their name or their columns.
+// Left out are the tables $2, partitions, children of outboxes, and the tables of other
 // sources: those with polling's index, or in a publication like tidegate's other than $3. The query takes no lock on any of them.
 const unlistedQuery = `WITH relation AS (
 		SELECT c.oid, n.nspname || '.' || c.relname AS name, c.relname,
@@ -20,8 +21,8 @@ const unlistedQuery = `WITH relation AS (
 	alike AS (
 		SELECT oid, name, relname IN (SELECT relname FROM listed GROUP BY 1 HAVING count(*) > 1)
 				OR columns IN (SELECT columns FROM listed GROUP BY 1 HAVING count(*) > 1) AS several,
-			(relname, columns) IN (SELECT relname, columns FROM listed) AS one
-		FROM relation WHERE name <> ALL($1::text[] || $2::text[])
+			EXISTS (SELECT FROM listed l WHERE l.relname = r.relname AND l.columns @> r.columns AND cardinality(l.columns) <= cardinality(r.columns) + 1) AS one
+		FROM relation r WHERE name <> ALL($1::text[] || $2::text[])
 	)
 	SELECT name, several FROM alike t WHERE (several OR one)
 		AND NOT EXISTS (SELECT FROM pg_inherits WHERE inhrelid = t.oid AND inhparent IN (SELECT oid FROM listed))

@@ -40,6 +40,9 @@ func TestTableThatIsLikeTheOutboxesIsNamed(t *testing.T) {
 			s.config["outboxes"] = []any{map[string]any{"table": name + ".o0", "subject": name + ".{aggregate_id}"}}
 			s.exec("CREATE SCHEMA staging; CREATE TABLE staging.o0 (LIKE o0)")
 			want(doctor.OK, "it: staging.o0")
+
+			s.exec("ALTER TABLE o0 ADD tenant text")
+			want(doctor.OK, "it: staging.o0")
 		})
 	}
 }
