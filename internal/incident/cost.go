@@ -266,7 +266,7 @@ func (p *Plan) countTwice(s *State, o *Outbox) {
 	if fillsGap && st.isOnlyTrimmed() {
 		p.repeatOf("sent_again", o.Table, 0, "rows of ", " that were published although they are in the gap, if the stream no longer has their messages")
 	}
-	mayPollAgain := s.Slot == Polled && (o.Pending > 0 || !o.Kept)
+	mayPollAgain := s.Slot == Polled && !o.Dropped && (o.Pending > 0 || !o.Kept)
 	mayMissRepeats := st.removesMessages() || st.lostMessages() || s.diverges(BucketLost)
 	if mayPollAgain && mayMissRepeats {
 		p.repeatOf("sent_again", o.Table, 0, "if PostgreSQL was restored: rows of ", " that were published after its backup, and are pending again")

@@ -140,7 +140,8 @@ func TestReplayNamesADroppedOutbox(t *testing.T) {
 	testkit.Exec(t, d.URL, eventInto("gone"))
 	d.wantMessages(1)
 	env.Stop(t, bridge)
-	d.LoseSlot(t)
+	d.AwaitSessionsEnded(t)
+	testkit.Exec(t, d.URL, "SELECT pg_drop_replication_slot('tidegate')")
 	testkit.Exec(t, d.URL, eventInto("gone")+eventInto("outbox")+"DROP TABLE gone")
 
 	d.wantOutput("replay", exitcode.Found, "Published 1 row", "Outbox public.gone was not compared")

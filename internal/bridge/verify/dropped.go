@@ -2,7 +2,9 @@ package verify
 
 import (
 	"context"
+	"slices"
 
+	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
@@ -24,4 +26,16 @@ func (v *Verifier) LeaveOutDropped(ctx context.Context) (dropped []string, err e
 	}
 	v.Source.LeaveOut(dropped)
 	return dropped, nil
+}
+
+// ownConfig returns the configuration of a bridge in this process. A poller gets none of the dropped outboxes, because it would fail at
+// them. A slot needs them, because it may still have their rows.
+func (v *Verifier) ownConfig() *config.Config {
+	cfg, remaining := v.Source.Config, v.Source.Remaining()
+	if !v.Source.Polls() || len(remaining) == 0 || len(remaining) == len(cfg.Outboxes) {
+		return cfg
+	}
+	own := cfg.With(cfg.Waits)
+	own.Outboxes = slices.DeleteFunc(slices.Clone(cfg.Outboxes), func(o config.Outbox) bool { return !slices.Contains(remaining, o.Table) })
+	return own
 }

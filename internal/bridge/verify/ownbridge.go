@@ -17,7 +17,7 @@ type ownBridge struct {
 // startOwn starts a bridge for the source of a Verifier. The caller must stop it. A start needs more connections than a session, so
 // startOwn waits for that, for unusedAfter at most.
 func startOwn(ctx context.Context, v *Verifier) (*ownBridge, error) {
-	b, err := relay.New(v.Source.Config, v.Source.Log)
+	b, err := relay.New(v.ownConfig(), v.Source.Log)
 	if err != nil {
 		return nil, err
 	}
