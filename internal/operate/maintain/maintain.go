@@ -192,7 +192,7 @@ type partition struct {
 func (m *Maintainer) open(ctx context.Context, described source.Described, o *source.Outbox) (*outbox, error) {
 	sql, err := described.Open(o)
 	if errors.Is(err, outboxsql.ErrMissing) {
-		err = &exitcode.Error{Code: exitcode.Usage, Err: err, Hint: "create it, or correct outboxes[].table"}
+		err = &exitcode.Error{Code: exitcode.Usage, Err: err, Hint: "create it, correct outboxes[].table, or remove it from outboxes if it is gone for good"}
 	}
 	if err != nil {
 		return nil, err

@@ -92,6 +92,7 @@ func (c *standbyCheck) run(ctx context.Context) error {
 
 	if known, _ := history.CatalogOf(cp); known != nil { // the checks of the configuration report a damaged one
 		r.ShowDropped(known, cp.Confirmable)
+		r.ShowAbsentFeatures(known) // ends the reports of a former session, because a checkpoint does not record an absence
 	}
 
 	if began := time.Now(); began.After(c.due) {
