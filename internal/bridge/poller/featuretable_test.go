@@ -56,7 +56,7 @@ func TestEventsOfADroppedFeatureTableArePublishedWithoutAGeometry(t *testing.T) 
 	testkit.Exec(t, e.URL, insertFeatureEvent)
 	b = e.start(config)
 	e.wantGeometries("ok", "missing", "missing")
-	b.awaitRestriction("geometry of public.feature_outbox", true)
+	b.awaitRestriction("features public.feature_outbox", true)
 	b.awaitReady()
 }
 

@@ -148,7 +148,7 @@ func (q *requests) retryOrDiscard(ctx context.Context, r *request) (changed, don
 			}
 		case entry.IsAsSeen(ref) && r.Action == parking.Retry && t == nil:
 			answer.Refused[i] = parking.RefusedUnconfigured(entry.Table)
-		case entry.IsAsSeen(ref) && t != nil && !t.agreed:
+		case entry.IsAsSeen(ref) && t != nil && !t.agreed && !discardsUnopened(r, entry, t):
 			// This instance's mapping is not the recorded one, and may not find the row. So the request stays open, for another instance or
 			// a later call.
 			answer.Done = false
@@ -187,6 +187,12 @@ func (q *requests) retryOrDiscard(ctx context.Context, r *request) (changed, don
 		return changed, false, nil
 	}
 	return true, true, q.answer(ctx, r, &answer, 0)
+}
+
+// discardsUnopened reports whether a request discards a parked row of an outbox that has been set back since the start. Such an outbox has no
+// mapping, and if it was dropped it never gets one.
+func discardsUnopened(r *request, entry *parking.Row, t *table) bool {
+	return r.Action == parking.Discard && entry.State == parking.Parked && t.described == nil
 }
 
 // containFor is contain for an error in handling a parked row: it sets back only the outbox of that row, and returns nil. If that

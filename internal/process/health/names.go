@@ -31,7 +31,7 @@ const (
 	ProblemLock       = "lock"
 	ProblemOutbox     = "outbox"   // a polled outbox is stopped by an error, while the others are published
 	ProblemDropped    = "dropped"  // an outbox that a slot has published was dropped
-	ProblemFeatures   = "features" // with a slot, the table of an outbox's features was dropped or renamed
+	ProblemFeatures   = "features" // the table of an outbox's features was dropped or, with a slot, renamed
 	ProblemForeign    = "foreign"
 	ProblemMark       = "mark" // the mark of a polled outbox is a new column, without the marks or the privilege of the former one
 	ProblemRecord     = "record"
