@@ -1,7 +1,7 @@
 # The long suites, and the tests that need more than Go and the servers. The Makefile includes this file.
 
 .PHONY: mutants repeat long soak test-long test-long-race test-long-sim test-long-slow test-long-quick test-long-faults test-chart test-compose test-console
-.PHONY: screenshots test-gis test-release test-upgrade releases test-versions verify-large incidents recoveries together tenants retention retention-today routine
+.PHONY: screenshots test-gis test-release test-upgrade releases test-versions verify-large incidents recoveries together tenants departures retention retention-today routine
 .PHONY: faults faults-each faults-commands chaos vulnerabilities cover fuzz
 
 mutants: servers ## plant bugs in the code that decides about rows, and check that a short test catches each (ONLY='maintain deletes')
@@ -115,7 +115,11 @@ POLLER_PATH = $(patsubst last,$(LAST)/tidegate,$(POLLER))
 
 tenants: programs $(POLLER_PATH) ## lock, alter and drop a few of many outboxes, and count how long the others wait (SEEDS=60 SEED=1 AT_ONCE=4 PROGRAM=path POLLER=last or a path); logs of failures go to bin/tenants
 	TMPDIR=$$(scripts/tmpdir.sh) SEED=$(SEED) SEEDS=$(or $(SEEDS),60) PROGRAM=$(abspath $(PROGRAM)) POLLER=$(abspath $(POLLER_PATH)) \
-		LOGS=$(CURDIR)/bin/tenants TEST_PROGRAMS=$(CURDIR)/bin/test go test -count=1 -vet=off -timeout 120m -parallel $(or $(AT_ONCE),4) -v $(FLAGS) ./test/tenants
+		LOGS=$(CURDIR)/bin/tenants TEST_PROGRAMS=$(CURDIR)/bin/test go test -count=1 -vet=off -timeout 120m -parallel $(or $(AT_ONCE),4) -v -skip Departure $(FLAGS) ./test/tenants
+
+departures: programs ## let tenants leave while the bridge runs, is down or is killed, with a slot and with polling (SEEDS=100 SEED=1 AT_ONCE=8 PROGRAM=path); logs of failures go to bin/tenants
+	TMPDIR=$$(scripts/tmpdir.sh) SEED=$(SEED) SEEDS=$(or $(SEEDS),100) PROGRAM=$(abspath $(PROGRAM)) \
+		LOGS=$(CURDIR)/bin/tenants TEST_PROGRAMS=$(CURDIR)/bin/test go test -count=1 -vet=off -timeout 120m -exec 'env GOMAXPROCS=$(PROCESSORS)' -parallel $(or $(AT_ONCE),8) -v -run Departure $(FLAGS) ./test/tenants
 
 SINCE_030 := $(patsubst %,bin/released/%/tidegate,$(call releases_from,4))
 

@@ -14,7 +14,7 @@ test test-all cover: TEST_LONG :=
 programs test test-all test-nocgo test-chart test-console test-upgrade examples: export GOGC := 400
 # With top_pad, glibc keeps freed memory. Otherwise PostgreSQL returns it after each large query, and pays for the page faults again.
 # With hugetlb, glibc asks for huge pages where the kernel offers them, so that each new session causes fewer page faults.
-test test-all: export GLIBC_TUNABLES ?= glibc.malloc.top_pad=16777216:glibc.malloc.hugetlb=1
+test test-all departures: export GLIBC_TUNABLES ?= glibc.malloc.top_pad=16777216:glibc.malloc.hugetlb=1
 
 # Many tests run at once, so each program of `make test` gets one processor, and its scheduler does not spin. An empty value means all.
 PROCESSORS := 1

@@ -57,14 +57,19 @@ func outboxLine(tenant int) string {
 }
 
 func newHistory(t *testing.T, seed uint64) *history {
-	h := &history{TB: t, plan: draw(seed)}
-	t.Log(h.plan)
-
-	o := env.Options{Mode: h.mode, Config: config}
-	for tenant := range h.tenants {
+	p := draw(seed)
+	o := env.Options{Mode: p.mode, Config: config}
+	for tenant := range p.tenants {
 		o.Config += outboxLine(tenant)
 		o.Setup += fmt.Sprintf("CREATE SCHEMA t%d; CREATE TABLE %s (LIKE public.outbox INCLUDING ALL);", tenant, tableOf(tenant))
 	}
+	return openHistory(t, p, o, p, seed)
+}
+
+// openHistory starts the servers. drawn describes what the seed has drawn.
+func openHistory(t *testing.T, p plan, o env.Options, drawn fmt.Stringer, seed uint64) *history {
+	h := &history{TB: t, plan: p}
+	t.Log(drawn)
 	if path := os.Getenv("PROGRAM"); path != "" {
 		o.Program = testkit.ProgramAt(t, path)
 	}
@@ -72,7 +77,7 @@ func newHistory(t *testing.T, seed uint64) *history {
 	h.Config = strings.Replace(h.Config, "poll: {", fmt.Sprintf("poll: {batch: %d, max_delay: 200ms, ", batchRows), 1)
 	h.application = testkit.Connect(t, h.URL)
 
-	t.Cleanup(func() { h.keepStory(seed) })
+	t.Cleanup(func() { h.keepStory(drawn, seed) })
 	return h
 }
 
@@ -89,14 +94,14 @@ func (h *history) prepare() {
 	for tenant := range h.tenants {
 		h.write(tenant)
 	}
-	h.awaitRows()
+	h.awaitStored(h.rows)
 }
 
 // take carries out a step, and checks what follows.
 func (h *history) take(s step) {
 	h.tell("STEP: %s", s)
 	if s.ending != "" {
-		h.end(s.ending, h.hasMistake() || s.trouble.isMistake())
+		h.end(s.ending, false)
 	}
 	if s.trouble.kind != "" {
 		h.begin(s.trouble)
@@ -104,7 +109,7 @@ func (h *history) take(s step) {
 	if s.second || s.ending != "" {
 		h.start()
 	}
-	h.judge(s.ending != "")
+	h.judge()
 }
 
 // finish waits for all rows, and audits the stream once nothing can be added to it.
@@ -114,7 +119,7 @@ func (h *history) finish() {
 			h.write(tenant)
 		}
 	}
-	h.awaitRows()
+	h.awaitStored(h.rows)
 	h.awaitReady()
 	h.end(stopped, true)
 	if h.beside != nil && h.beside.Running() {
@@ -128,19 +133,19 @@ func (h *history) tell(format string, args ...any) {
 }
 
 // keepStory prints what has happened in a failed history. If LOGS names a folder, it also saves that there, with the logs of all instances.
-func (h *history) keepStory(seed uint64) {
+func (h *history) keepStory(drawn fmt.Stringer, seed uint64) {
 	if !h.Failed() {
 		return
 	}
 	text := strings.Join(h.story, "\n")
-	h.Logf("repeat it with: make tenants SEED=%d SEEDS=1\n%s", seed, text)
+	h.Logf("repeat it with SEED=%d SEEDS=1\n%s", seed, text)
 
 	if dir := os.Getenv("LOGS"); dir != "" {
 		for _, i := range h.started {
 			text += fmt.Sprintf("\n\n%s:\n%s", i, i.lastLog)
 		}
 		h.must(os.MkdirAll(dir, 0o755)) // it may create bin, which the user postgres has to enter
-		h.must(os.WriteFile(filepath.Join(dir, fmt.Sprintf("seed-%d.log", seed)), fmt.Appendln(nil, h.plan.String()+"\n"+text), 0o600))
+		h.must(os.WriteFile(filepath.Join(dir, filepath.Base(h.Name())+".log"), fmt.Appendln(nil, drawn.String()+"\n"+text), 0o600))
 	}
 }
 

@@ -6,33 +6,10 @@ import (
 	"testing"
 
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
-	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
 )
 
-// exitCode returns the code with which the manual lets a bridge exit after a mistake, or 0 if the other outboxes go on.
-// docs/grow.md has the table.
-func exitCode(mistake kind, mode env.Mode, atStart bool) int {
-	type situation struct {
-		mistake        kind
-		polls, atStart bool
-	}
-	return map[situation]int{
-		{dropped, false, false}: 7,
-		{dropped, false, true}:  7,
-		{dropped, true, true}:   2,
-		{unfit, true, true}:     7,
-		{revoked, true, true}:   2,
-	}[situation{mistake, mode.Polls(), atStart}]
-}
-
-// judge checks the state after a step. Rows of the outboxes without a trouble must be published soon, unless the manual says that the source stops.
-func (h *history) judge(restarted bool) {
-	if code := exitCode(h.mistake().kind, h.mode, restarted); code != 0 {
-		h.writeOthers()
-		h.awaitExits(code)
-		return
-	}
-
+// judge checks the state after a step. Rows of the outboxes without a trouble must be published soon.
+func (h *history) judge() {
 	h.beginWait(h.writeOthers()).await()
 	if h.mode.Polls() {
 		h.awaitStatus()
@@ -50,12 +27,12 @@ func (h *history) writeOthers() (rows []row) {
 	return rows
 }
 
-// awaitExits waits until every instance has ended.
-func (h *history) awaitExits(want int) {
+// awaitExits waits until every instance has ended because of a table.
+func (h *history) awaitExits(want int, table string) {
 	for _, i := range h.instances {
 		code := i.Wait(h, timeout)
 		h.tell("%s exits with code %d: %s", i, code, i.lastWords())
-		checkExit(h, code, i.lastWords(), want, h.mistake().table())
+		checkExit(h, code, i.lastWords(), want, table)
 	}
 	h.instances = nil
 }

@@ -28,7 +28,7 @@ const (
 var (
 	locks    = []kind{exclusiveLock, shareLock, queuedLock}
 	everyday = []kind{exclusiveLock, shareLock, queuedLock, widened, rewritten, backlog, backlog}
-	// mistakes make the set-up wrong. A plan has at most one, so that the manual allows only one outcome.
+	// mistakes make the set-up wrong. A plan has at most one.
 	mistakes = []kind{unfit, revoked, dropped}
 )
 
@@ -117,7 +117,6 @@ func draw(seed uint64) plan {
 	if random.IntN(2) == 0 {
 		p.steps = slices.Insert(p.steps, random.IntN(len(p.steps)+1), step{second: true})
 	}
-	// A mistake comes last, because it may stop the source, and the steps after it would show nothing.
 	if random.IntN(2) == 0 {
 		p.steps = append(p.steps, troubled(pick(random, mistakes)))
 		if random.IntN(3) > 0 {

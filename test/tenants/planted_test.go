@@ -103,3 +103,42 @@ func TestOracleNoticesWrongStatements(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) { testkit.CheckOracle(t, c.reason, c.oracle) })
 	}
 }
+
+func TestOracleNoticesWrongDepartures(t *testing.T) {
+	rows := func(stored ...string) func(testing.TB) {
+		return func(t testing.TB) {
+			h := &history{TB: t, stream: &arrivals{sequence: map[string]int{}}, rows: []row{{id: "first", mayBeLost: true}, {id: "second", mayBeLost: true}}}
+			for _, id := range stored {
+				h.stream.add(id)
+			}
+			if lacking := h.stream.lacking(h.expected()); len(lacking) > 0 {
+				t.Errorf("%s is missing", lacking[0].id)
+			}
+		}
+	}
+	geometry := func(status string, unplaced ...int) func(testing.TB) {
+		return func(t testing.TB) {
+			h := &history{TB: t, stream: &arrivals{}, rows: []row{{table: tableOf(1), id: "a"}}}
+			h.stream.geometry.Store("a", status)
+			(&farewell{history: h, drawn: departures{geometry: map[int]string{1: "lookup"}}, unplaced: unplaced}).checkGeometries()
+		}
+	}
+	errorOf := func(table string) func(testing.TB) {
+		return func(t testing.TB) {
+			(&farewell{history: &history{TB: t}, suspects: []int{1}}).checkLog(`{"level":"ERROR","msg":"outbox is stopped","table":"` + table + `"}`)
+		}
+	}
+	for _, c := range []struct {
+		name, reason string
+		oracle       func(testing.TB)
+	}{
+		{"the last row is lost with its table", "", rows("first")},
+		{"a row is passed over", "first is missing", rows("second")},
+		{"no geometry after a drop", "", geometry("missing", 1)},
+		{"no geometry of a remaining tenant", "the geometry of", geometry("missing", 2)},
+		{"an error of the tenant that has left", "", errorOf("t1.outbox")},
+		{"an error of another", "remaining tenant", errorOf("t2.outbox")},
+	} {
+		t.Run(c.name, func(t *testing.T) { testkit.CheckOracle(t, c.reason, c.oracle) })
+	}
+}

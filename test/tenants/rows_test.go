@@ -1,6 +1,7 @@
 package tenants_test
 
 import (
+	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -23,6 +24,8 @@ const aggregates = 50
 type row struct {
 	table, aggregate string
 	id               string // of its message
+	// mayBeLost is set if its polled table was dropped. waits is set while it is behind a parked row.
+	mayBeLost, waits bool
 }
 
 // insertSQL returns a statement that inserts rows. It names no columns, because a trouble renames one.
@@ -37,7 +40,12 @@ func (h *history) write(tenant int) row { return h.insert(h.application, tenant,
 
 // insert inserts rows, and returns them. If conn is in a transaction, the caller must commit it.
 func (h *history) insert(conn *pgx.Conn, tenant, count int) []row {
-	found, _ := conn.Query(h.Context(), insertSQL(tenant, count), pgx.QueryExecModeSimpleProtocol) // CollectRows returns its error
+	return h.collect(conn, tenant, insertSQL(tenant, count))
+}
+
+// collect is insert with a statement that returns the id and the aggregate of each row.
+func (h *history) collect(conn *pgx.Conn, tenant int, statement string) []row {
+	found, _ := conn.Query(h.Context(), statement, pgx.QueryExecModeSimpleProtocol) // CollectRows returns its error
 	rows, err := pgx.CollectRows(found, func(found pgx.CollectableRow) (row, error) {
 		r := row{table: tableOf(tenant)}
 		err := found.Scan(&r.id, &r.aggregate)
@@ -54,16 +62,25 @@ type arrivals struct {
 	mu       sync.Mutex
 	ids      []string       // in the order of the stream
 	sequence map[string]int // of the first message with an id
+	geometry sync.Map       // the geometry_status of each id
 }
 
 // watch reads the stream until the test ends.
 func watch(t testing.TB, js jetstream.JetStream) *arrivals {
 	a := &arrivals{sequence: map[string]int{}}
-	consumer, err := js.OrderedConsumer(t.Context(), env.Stream, jetstream.OrderedConsumerConfig{HeadersOnly: true})
+	consumer, err := js.OrderedConsumer(t.Context(), env.Stream, jetstream.OrderedConsumerConfig{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	reading, err := consumer.Consume(func(m jetstream.Msg) { a.add(m.Headers().Get(event.HeaderMsgID)) })
+	reading, err := consumer.Consume(func(m jetstream.Msg) {
+		var body struct {
+			Status string `json:"geometry_status"`
+		}
+		_ = json.Unmarshal(m.Data(), &body) // only a feature's event has that field
+		id := m.Headers().Get(event.HeaderMsgID)
+		a.geometry.Store(id, body.Status)
+		a.add(id)
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -78,6 +95,14 @@ func (a *arrivals) add(id string) {
 		a.sequence[id] = len(a.ids)
 	}
 }
+
+func (a *arrivals) count() int {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return len(a.ids)
+}
+
+func (a *arrivals) geometryOf(id string) (status any, stored bool) { return a.geometry.Load(id) }
 
 // lacking returns those of the rows that have no message yet.
 func (a *arrivals) lacking(rows []row) []row {
@@ -102,14 +127,15 @@ func (a *arrivals) overtakers(table string, after int, rows []row) (n int) {
 	return n
 }
 
-// awaitRows waits until every row has a message.
-func (h *history) awaitRows() {
+// awaitStored waits until each of the rows has a message.
+func (h *history) awaitStored(rows []row) {
+	h.Helper()
 	left := func() int {
 		h.wantRunning()
-		return len(h.stream.lacking(h.rows))
+		return len(h.stream.lacking(rows))
 	}
 	if !testkit.Drained(timeout, left) {
-		h.Fatalf("rows of %s are not published", tablesOf(h.stream.lacking(h.rows)))
+		h.Fatalf("rows of %s are not published", tablesOf(h.stream.lacking(rows)))
 	}
 }
 
@@ -122,10 +148,24 @@ func tablesOf(rows []row) (tables []string) {
 	return tables
 }
 
+// expected returns the rows that the stream must have. That leaves out a row that may be lost, unless it or a later one of its aggregate is stored.
+func (h *history) expected() (rows []row) {
+	begun := map[[2]string]bool{}
+	for _, r := range slices.Backward(h.rows) {
+		aggregate := [2]string{r.table, r.aggregate}
+		if !r.mayBeLost || begun[aggregate] || len(h.stream.lacking([]row{r})) == 0 {
+			begun[aggregate] = true
+			rows = append(rows, r)
+		}
+	}
+	slices.Reverse(rows)
+	return rows
+}
+
 // checkRows audits the stream.
 func (h *history) checkRows() {
 	var ledger audit.Ledger
-	for _, r := range h.rows {
+	for _, r := range h.expected() {
 		h.must(ledger.Commit(r.id, string(event.AggregateKey(nil, r.table, []byte("order"), []byte(r.aggregate)))))
 	}
 	h.must(ledger.Stored(h.Context(), h.JS, env.Stream))

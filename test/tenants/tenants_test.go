@@ -1,5 +1,5 @@
-// Package tenants_test runs the built program with a schema for each tenant. A seed draws troubles for a few outboxes, and restarts. The
-// other outboxes must not wait for them, and no row may be lost. `make tenants` runs many seeds.
+// Package tenants_test runs the built program with a schema for each tenant. A seed draws troubles for a few outboxes, or departures, and
+// restarts. The other outboxes must not wait for them, and no row may be lost. `make tenants` and `make departures` run many seeds.
 package tenants_test
 
 import (
@@ -28,16 +28,8 @@ var shortSeeds = []uint64{
 // In the long form, SEED is the first seed, and SEEDS their number. PROGRAM is another program to test. POLLER is a program that
 // polls beside it from the beginning, such as a release.
 func TestTroubleOfOneOutboxStaysWithIt(t *testing.T) {
-	seeds := shortSeeds
-	if testkit.IsLong() {
-		seeds = nil
-		for n := range setting(t, "SEEDS", "12") {
-			seeds = append(seeds, setting(t, "SEED", "1")+n)
-		}
-	}
-
 	part := testkit.PartOf(t)
-	for _, seed := range seeds {
+	for _, seed := range seeds(t, shortSeeds) {
 		part.Run(fmt.Sprint("seed-", seed), func(t *testing.T) {
 			t.Parallel()
 			h := newHistory(t, seed)
@@ -49,6 +41,17 @@ func TestTroubleOfOneOutboxStaysWithIt(t *testing.T) {
 			h.finish()
 		})
 	}
+}
+
+// seeds returns the seeds of the form that is asked for.
+func seeds(t *testing.T, short []uint64) (long []uint64) {
+	if !testkit.IsLong() {
+		return short
+	}
+	for n := range setting(t, "SEEDS", "12") {
+		long = append(long, setting(t, "SEED", "1")+n)
+	}
+	return long
 }
 
 func setting(t *testing.T, name, otherwise string) uint64 {

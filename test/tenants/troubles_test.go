@@ -28,8 +28,6 @@ func (h *history) mistake() (t trouble) {
 	return t
 }
 
-func (h *history) hasMistake() bool { return h.mistake().kind != "" }
-
 // begin causes a trouble. Unless the table is dropped, it gets rows that meet the trouble.
 func (h *history) begin(t trouble) {
 	h.begun = append(h.begun, t)
@@ -114,19 +112,9 @@ func (h *history) cure() {
 	case dropped:
 		h.Config = strings.Replace(h.Config, outboxLine(t.tenant), "", 1)
 		h.end(stopped, true)
-		if h.mode == env.Slot {
-			h.recoverFromDrift()
-		}
 	}
 
 	if len(h.instances) == 0 {
 		h.start()
-	}
-}
-
-func (h *history) recoverFromDrift() {
-	h.AwaitSessionsEnded(h)
-	if code, output := h.command("recover", "--yes"); code != 0 {
-		h.Fatalf("recover --yes exits with code %d: %s", code, output)
 	}
 }
