@@ -19,6 +19,9 @@ type Fingerprint struct {
 	Seq      uint64    `json:"seq,omitempty"`
 	MsgID    string    `json:"msg_id,omitempty"`
 	StoredAt time.Time `json:"stored_at,omitzero"`
+	// Deleted is the sequence of the bridge's newest message if a check has found it deleted while older ones remained. The stream is then
+	// empty before that message would have expired.
+	Deleted uint64 `json:"deleted,omitempty"`
 	// These settings let the stream remove the message by itself: its maximum age (0 is unlimited), other limits, and a retention
 	// policy that removes consumed messages.
 	MaxAge   time.Duration `json:"max_age,omitempty"`
@@ -113,12 +116,16 @@ func (f *Fingerprint) isPurged(i *streamInfo, m Mark) bool {
 
 // expires reports whether a stream with this maximum age may have removed the message.
 func (f *Fingerprint) expires(i *streamInfo, maxAge time.Duration) bool {
-	if f.StoredAt.IsZero() { // unknown, so any maximum age may have removed it
+	storedAt := f.StoredAt
+	if f.Seq <= f.Deleted { // only the messages that remained can show a purge
+		storedAt = f.FirstAt
+	}
+	if storedAt.IsZero() { // unknown, so any maximum age may have removed it
 		return maxAge > 0
 	}
 	now, slack := i.now, ageSlack
 	if now.IsZero() {
 		now, slack = time.Now(), clockSlack
 	}
-	return maxAge > 0 && now.Sub(f.StoredAt) >= maxAge-slack
+	return maxAge > 0 && now.Sub(storedAt) >= maxAge-slack
 }

@@ -200,6 +200,9 @@ func (v *Verifier) checkGone(ctx context.Context, gone Fingerprint, info *stream
 	if gone.isPurged(info, m) {
 		return v.purged(info, m, gone.Seq)
 	}
+	if !gone.Consumed && info.state.Messages > 0 && info.state.First <= gone.Seq {
+		v.fingerprint.Deleted = gone.Seq
+	}
 	return nil
 }
 
@@ -251,6 +254,9 @@ func (v *Verifier) updateFingerprint(ctx context.Context, info *streamInfo, m Ma
 				return err
 			}
 		}
+	}
+	if v.fingerprint.Deleted == m.Seq {
+		next.Deleted = m.Seq
 	}
 	next.recordStream(info)
 	v.fingerprint, v.state = next, info.state

@@ -321,3 +321,40 @@ func TestLiftedLimitIsNoPurgeAndHidesNone(t *testing.T) {
 		}
 	}
 }
+
+// The purge of one tenant's subjects can take the newest message. The stream then empties when the older ones expire.
+func TestOlderMessagesMayExpireAfterTheNewestWasDeleted(t *testing.T) {
+	for _, wasSeen := range []bool{true, false} {
+		c, v, m := verifiedStream(t, jetstream.StreamConfig{MaxAge: 24 * time.Hour})
+		ctx := testContext(t)
+		if !wasSeen {
+			r := rowFor(v.stream, "a0", 11)
+			r.Msg.Subject = "x.a0"
+			m = Mark{Seq: put(t, c, r), MsgID: r.Msg.ID}
+		}
+		s, err := c.JetStream().Stream(ctx, "S")
+		if err == nil {
+			err = errors.Join(s.Purge(ctx, jetstream.WithPurgeSubject("x.a0")), v.Check(ctx, m), v.Check(ctx, m))
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		// The other messages are an hour older than the deleted one.
+		seen, emptied := v.Fingerprint(), *v.last
+		seen.FirstAt = emptied.state.LastAt.Add(-time.Hour)
+		emptied.state = State{First: m.Seq + 1, Last: m.Seq, LastAt: emptied.state.LastAt}
+		for age, want := range map[time.Duration]error{23 * time.Hour: ErrPurged, 24 * time.Hour: nil} {
+			emptied.now = seen.FirstAt.Add(age)
+			next := v.stream.NewVerifier(seen)
+			next.from = m.Seq
+			err := next.compare(ctx, &emptied, m)
+			if err == nil {
+				err = next.updateFingerprint(ctx, &emptied, m)
+			}
+			if !errors.Is(err, want) {
+				t.Errorf("seen before its deletion: %t; the stream is empty after %s: got %v, want %v", wasSeen, age, err, want)
+			}
+		}
+	}
+}

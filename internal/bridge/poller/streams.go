@@ -46,12 +46,19 @@ func (r *streamRecord) isAheadOf(other *streamRecord) bool {
 	if r.isRemoved() != other.isRemoved() {
 		return r.isRemoved()
 	}
+	if r.isDeleted() != other.isDeleted() {
+		return r.isDeleted()
+	}
 	return r.Fingerprint.Seq > other.Fingerprint.Seq
 }
 
 // isRemoved reports whether the last check saw that the stream had removed the last acknowledged message, together with all older ones. A
 // limit such as max_age does that. The record then shows later checks that the message was not purged.
 func (r *streamRecord) isRemoved() bool { return r.Fingerprint.First > r.Mark.Seq }
+
+// isDeleted reports whether a check saw that the last acknowledged message was deleted while older ones remained. The record then shows later
+// checks that the stream may empty early.
+func (r *streamRecord) isDeleted() bool { return r.Mark.Seq > 0 && r.Fingerprint.Deleted == r.Mark.Seq }
 
 // shouldReplace reports whether r is to be written over the stored record. It is if it reports a loss or knows more. But a record
 // without an acknowledgement is never written, and a disputed one is never overwritten.
