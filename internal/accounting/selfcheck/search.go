@@ -18,6 +18,8 @@ type search struct {
 	// removed is the highest stream sequence at which the search has met a hole, where a message was removed. It is copied to each
 	// outbox's rows.removed.
 	removed uint64
+	// byHand is set if the search has met a hole that the stream's limits do not explain.
+	byHand bool
 }
 
 // If the part of a stream to search has at most messagesPerRow messages for each wanted row, plus fewMessages, it is read without a filter.
@@ -62,6 +64,11 @@ func (r *Round) search(ctx context.Context, stream *publish.Stream, outboxes []*
 	}
 	for _, o := range outboxes {
 		o.rows.removed = s.removed
+		if s.byHand {
+			if err := r.dropDeleted(ctx, o); err != nil {
+				r.fail(o, err)
+			}
+		}
 	}
 	if s.Done() {
 		return nil
@@ -81,6 +88,7 @@ func (s *search) discountDeleted(ctx context.Context, conn *publish.Conn) error 
 
 	removed, deleted, err := RemovedByLimits(ctx, conn, s.stream.Name)
 	if deleted { // without holes, keep s.removed: the replica that was read may expire messages before its leader
+		s.byHand = removed < s.removed
 		s.removed = min(s.removed, removed)
 	}
 	return err
