@@ -117,6 +117,11 @@ func (o *tenants) config() string {
 	return string(text)
 }
 
+// entries returns the entries of outboxes below a heading.
+func (o *tenants) entries(heading string) string {
+	return strings.TrimPrefix(o.code(heading, "yaml", 0), "outboxes:\n")
+}
+
 // list replaces the entries of outboxes.
 func (o *tenants) list(entries ...string) {
 	o.write("tidegate.yaml", regexp.MustCompile(`(?m)^outboxes:\n(?:(?: .*)?\n)*`).ReplaceAllLiteralString(o.config(), "outboxes:\n"+strings.Join(entries, "")))
@@ -292,7 +297,7 @@ func TestTenantsSignUpAndLeave(t *testing.T) {
 
 		const features = "Map features"
 		o.sql(o.code(features, "sql", 0))
-		o.list(strings.TrimPrefix(o.code(sharedSetup, "yaml", 0), "outboxes:\n"), o.code(features, "yaml", 0))
+		o.list(o.entries(sharedSetup), o.entries(features))
 		o.grant()
 		o.startBridge()
 		o.sql(o.code(signUp, "sql", 0))
@@ -331,12 +336,12 @@ func TestATenantMovesToTheSharedOutboxUnderWrites(t *testing.T) {
 		o.startConsumer()
 		testkit.Exec(t, o.appURL, unpublishable("acme.outbox", "job"))
 
-		shared := strings.TrimPrefix(o.code(sharedSetup, "yaml", 0), "outboxes:\n")
+		shared := o.entries(sharedSetup)
 		o.sql(o.code(sharedSetup, "sql", 0))
 		const withSlot, withPolling = "2. With a slot: let the old outbox finish", "2. With polling: let the old outbox finish"
 		if o.polls {
 			o.sql(o.code(withPolling, "sql", 0))
-			acme = strings.Replace(acme, `"}`, `", `+strings.TrimSpace(o.code(withPolling, "yaml", 0))+"}", 1)
+			acme = o.entries(withPolling)
 		}
 		o.list(acme, bolt, shared)
 		o.grant()
