@@ -58,7 +58,8 @@ func withBothKinds(t *testing.T, test func(*testing.T, *tenants)) {
 			// What a managed service does for its customer. Before PostgreSQL 16, no other role can give REPLICATION.
 			testkit.Exec(t, superuser, "CREATE EXTENSION postgis; CREATE ROLE app LOGIN PASSWORD 'app'")
 			if !o.polls {
-				testkit.Exec(t, superuser, "CREATE ROLE tidegate LOGIN REPLICATION")
+				testkit.Exec(t, superuser, "CREATE ROLE tidegate LOGIN REPLICATION PASSWORD 'gate'")
+				o.write("tidegate.password", "gate")
 			}
 			app, err := url.Parse(superuser)
 			o.must(err)
@@ -132,7 +133,11 @@ func (o *tenants) grant() { o.run(strings.Split(o.code(sharedSetup, "sh", 1), "\
 func (o *tenants) startBridge() {
 	o.t.Helper()
 	o.bridge = o.start("exec tidegate run --log-format json")
-	o.bridge.WaitReady(o.t, time.Minute)
+	started := `"msg":"streaming"`
+	if o.polls {
+		started = `"msg":"polling"`
+	}
+	o.bridge.WaitLog(o.t, time.Minute, started)
 }
 
 func (o *tenants) stop(p *testkit.Process) {
@@ -198,8 +203,9 @@ func (o *tenants) awaitParked(command, text string) {
 // wantNothingLost fails if a command reports a fault, or has something to publish.
 func (o *tenants) wantNothingLost() {
 	o.t.Helper()
+	address := regexp.MustCompile(`"address":"([^"]+)"`).FindStringSubmatch(o.bridge.Log())[1]
 	for command, want := range map[string]string{
-		"status": "OK ", "verify --all": "Every row is stored once", "recover --yes --all": "", "doctor": " 0 fail",
+		"status --bridge " + address: "OK ", "verify --all": "Every row is stored once", "recover --yes --all": "", "doctor": " 0 fail",
 		`maintain --postgres-url "$DATABASE_URL"`: "",
 	} {
 		out := o.run("tidegate " + command)
@@ -224,7 +230,7 @@ func (o *tenants) leave(tenant string) {
 // unpublishable inserts a row whose headers are no object, and one that waits behind it. Both are about an aggregate of a type.
 func unpublishable(table, aggregateType string) string {
 	return fmt.Sprintf(`INSERT INTO %s (aggregate_type, aggregate_id, event_type, headers, payload)
-		VALUES ('%[2]s', '1', 'Bad', '[]', '"bad"'), ('%[2]s', '1', 'Waits', NULL, '"waited"')`, table, aggregateType)
+		VALUES ('%[2]s', '1', 'Bad', '[1]', '"bad"'), ('%[2]s', '1', 'Waits', NULL, '"waited"')`, table, aggregateType)
 }
 
 func TestTenantsSignUpAndLeave(t *testing.T) {
