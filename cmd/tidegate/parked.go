@@ -130,13 +130,13 @@ func (f *parkedFilter) checkAggregate(chosen []*parking.Row) error {
 	if f.aggregate == "" {
 		return nil
 	}
-	var tables []string
+	var chosenTables []string
 	for _, r := range chosen {
-		if !slices.Contains(tables, r.Table) {
-			tables = append(tables, r.Table)
+		if !slices.Contains(chosenTables, r.Table) {
+			chosenTables = append(chosenTables, r.Table)
 		}
 	}
-	return refuseSeveral(f.aggregate, tables)
+	return refuseSeveral(f.aggregate, chosenTables)
 }
 
 func newParkedListCmd(s *settings) *cobra.Command {
