@@ -89,7 +89,9 @@ func (all IDs) WereWritten() bool { return len(all.versions) > 0 }
 func (all IDs) Exist() bool { return len(all.ByTable)+len(all.damaged) > 0 }
 
 // Has reports whether a table has an id record, which shows that the source has published it. A damaged record counts.
-func (all IDs) Has(table string) bool { return all.ByTable[table].Table != "" || all.damaged[table] != nil }
+func (all IDs) Has(table string) bool {
+	return all.ByTable[table].Table != "" || all.damaged[table] != nil
+}
 
 // Of returns the id record of a table. If none is stored, the result has no Table.
 //
