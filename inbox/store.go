@@ -165,6 +165,7 @@ type pgxTx struct {
 func (t pgxTx) row(ctx context.Context, dest []any, query string, args ...any) error {
 	return t.tx.QueryRow(ctx, query, args...).Scan(dest...)
 }
+
 func (t pgxTx) handle(ctx context.Context, events []*Event) error { return t.call(ctx, t.tx, events) }
 func (t pgxTx) commit(ctx context.Context) error                  { return t.tx.Commit(ctx) }
 
@@ -276,6 +277,7 @@ type sqlTx struct {
 func (t sqlTx) row(ctx context.Context, dest []any, query string, args ...any) error {
 	return t.tx.QueryRowContext(ctx, query, args...).Scan(dest...)
 }
+
 func (t sqlTx) handle(ctx context.Context, events []*Event) error { return t.call(ctx, t.tx, events) }
 func (t sqlTx) rollback(context.Context) error                    { return t.tx.Rollback() }
 

@@ -78,7 +78,7 @@ func (s storage) checkLogged() error {
 	}
 	switch {
 	case s.Kind == "":
-		return refuse("it does not exist", "create it (tidegate migrate up --url OWNER_URL), or correct its name in outboxes")
+		return refuse("it does not exist", "create it (tidegate migrate up --url OWNER_URL), correct its name in outboxes, or remove it there if it is gone for good")
 	case s.Kind != "r" && s.Kind != "p":
 		return refuse("it is no table", "name the table itself in outboxes")
 	case s.Persistence == "u":

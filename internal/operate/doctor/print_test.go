@@ -105,8 +105,10 @@ func TestFixesOfOtherOwnersAreNotMerged(t *testing.T) {
 	var all []doctor.Finding
 	for i, owner := range []string{"ann", "ann", "bob", "ann"} {
 		table := fmt.Sprint("t", i, ".outbox")
-		all = append(all, doctor.Finding{Check: "table", Object: table, Level: doctor.Fail, Seen: table + " is closed",
-			Fix: []doctor.Step{{Kind: doctor.Do, Text: "as " + owner}, {Kind: doctor.SQL, Text: fmt.Sprint("OPEN ", i)}}})
+		all = append(all, doctor.Finding{
+			Check: "table", Object: table, Level: doctor.Fail, Seen: table + " is closed",
+			Fix: []doctor.Step{{Kind: doctor.Do, Text: "as " + owner}, {Kind: doctor.SQL, Text: fmt.Sprint("OPEN ", i)}},
+		})
 	}
 	var text strings.Builder
 	out, _, _ := screen.New(&text, &text)
