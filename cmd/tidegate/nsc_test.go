@@ -94,7 +94,8 @@ func TestScriptForNSCBringsAReleasedAccountUpToDate(t *testing.T) {
 func TestScriptForNSCWarnsBeforeTheLoginIsTooLong(t *testing.T) {
 	t.Parallel()
 	operator := testkit.NewNATSOperator(t)
-	server := testkit.NATS(t, testkit.NATSTrusts(t, operator))
+	// Since nats-server 2.15.4, a login may exceed this limit unless it is below the default.
+	server := testkit.NATS(t, testkit.NATSTrusts(t, operator), testkit.NATSConf("max_control_line: 4095"))
 
 	for _, c := range []struct {
 		outboxes int

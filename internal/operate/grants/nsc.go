@@ -48,7 +48,7 @@ func (p *Permissions) nscSizeWarning() string {
 		return ""
 	}
 
-	warning := fmt.Sprintf("The login of the bridge takes about %d bytes. Set max_control_line to %d on each NATS server: its default is %d.", size, 2*size, defaultLimit)
+	warning := fmt.Sprintf("The login of the bridge takes about %d bytes. Set max_control_line to %d on each nats-server before 2.15.4: its default is %d.", size, 2*size, defaultLimit)
 	return "\necho " + shquote.Quoted(warning) + " >&2\n"
 }
 
