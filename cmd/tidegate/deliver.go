@@ -97,7 +97,7 @@ func addDeliverFlags(cmd *cobra.Command) *deliverFlags {
 	flags.BoolVar(&f.printSchema, "print-schema", false, "print the SQL of that schema for a migration, and exit")
 
 	flags.StringVar(&in.Stream, "stream", "", "stream to read (default: that of the configuration, or OUTBOX)")
-	flags.StringArrayVar(&f.subjects, "subjects", nil, "subjects to read, separated by commas (default: the whole stream)")
+	flags.StringArrayVar(&f.subjects, "subjects", nil, "subjects to read, separated by commas; write a comma within one as %2C (default: the whole stream)")
 	flags.BoolVar(&f.startAtEnd, "start-at-end", false, "at the first start, skip the events that the stream already has")
 	flags.IntVar(&in.Partitions, "partitions", 0, "parts that the instances share (default: one instance is active)")
 	flags.IntVar(&in.Attempts, "attempts", 16, "attempts before a parked event waits for you")
@@ -122,7 +122,7 @@ func (f *deliverFlags) complete(args []string) error {
 	}
 
 	f.Inbox.Name = args[0]
-	f.Inbox.Subjects = strings.Fields(strings.ReplaceAll(strings.Join(f.subjects, " "), ",", " "))
+	f.Inbox.Subjects = splitSubjects(f.subjects)
 	if f.startAtEnd {
 		f.Inbox.StartSequence = inbox.StartAtEnd
 	}
@@ -130,4 +130,9 @@ func (f *deliverFlags) complete(args []string) error {
 		f.Application.Token = os.Getenv("INBOX_TOKEN")
 	}
 	return nil
+}
+
+// splitSubjects returns the subjects of the flags --subjects. A value in a subject has % as %25, so %2C can only stand for a comma.
+func splitSubjects(flags []string) []string {
+	return strings.Fields(strings.NewReplacer(",", " ", "%2C", ",").Replace(strings.Join(flags, " ")))
 }

@@ -147,7 +147,7 @@ func (s *script) withoutAdministrator() []string {
 		withoutRole = ", and without --role and --password-file."
 
 		asRunner = "Or let the bridge log in as %I, which may replicate: " + repeat + withoutRole
-		givesUp  = "The bridge then has that password, and every privilege of that role."
+		givesUp  = "The bridge then needs that password in PGPASSWORD, and has every privilege of that role."
 		polling  = "If nobody may grant replication, poll instead: " + repeat + " --source-kind poll."
 		asOwner  = "If nobody may create roles, poll as the owner of the tables: " + repeat + " --source-kind poll" + withoutRole
 
