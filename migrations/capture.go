@@ -241,7 +241,9 @@ func (c Capture) script(ctx context.Context, db *pgx.Conn, t *table) (*captureSc
 	if s.outbox.oid == t.oid {
 		return nil, refuse("name a table that the application writes", "%s is the outbox itself", t.name)
 	}
-	s.tenant = tenantOf(t, s.outbox)
+	if s.tenant, err = tenantOf(t, s.outbox); err != nil {
+		return nil, err
+	}
 	if err := s.checkOutbox(needs); err != nil {
 		return nil, err
 	}

@@ -118,8 +118,8 @@ func (s *captureScript) events(from source, column func(name string) string) str
 		id, key = s.ID, append(key, s.ID...) // a row that moves to another aggregate is removed from the former
 	}
 	tenant := ""
-	if s.tenant.copied {
-		tenant, key = ", "+column(s.tenant.column.Name)+" AS tenant", append(key, s.tenant.column.Name) // likewise for another tenant
+	if own := s.tenant.from; own != nil {
+		tenant, key = ", "+column(own.Name)+" AS tenant", append(key, own.Name) // likewise for another tenant
 	}
 	version := "NULL::bigint"
 	if s.Version != "" {

@@ -46,6 +46,8 @@ type tableColumn struct {
 	Generated bool
 	// OfSchema is its default if that depends on current_schema(), else "".
 	OfSchema string
+	// OfSession means that it names a tenant, whose default is a setting or the role of the session.
+	OfSession bool
 }
 
 func (t *table) ident() string { return pgquote.Ident(t.schema, t.relation) }
@@ -133,7 +135,7 @@ SELECT a.attname, coalesce(array_position((i.indkey::int2[])[0:i.indnkeyatts - 1
                    JOIN pg_amop ON amopfamily = k.opcfamily AND amoplefttype = k.opcintype AND amoprighttype = k.opcintype AND amopstrategy = 3
                    JOIN pg_operator o ON o.oid = amopopr
                   WHERE k.oid = i.indclass[array_position(i.indkey::int2[], a.attnum)]), '='),
-       a.attgenerated <> '' OR a.attidentity = 'a', coalesce(` + capture.DefaultOfSchema + `, '')
+       a.attgenerated <> '' OR a.attidentity = 'a', coalesce(` + capture.DefaultOfSchema + `, ''), ` + capture.IsTenantOfSession + `
   FROM pg_attribute a
   JOIN pg_type own ON own.oid = a.atttypid
   JOIN pg_type t ON t.oid = coalesce(nullif(own.typbasetype, 0), own.oid)

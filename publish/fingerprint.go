@@ -22,6 +22,8 @@ type Fingerprint struct {
 	// Deleted is the sequence of the bridge's newest message if a check has found it deleted while older ones remained. The stream is then
 	// empty before that message would have expired.
 	Deleted uint64 `json:"deleted,omitempty"`
+	// RemainingAt is when the newest of those older messages was stored.
+	RemainingAt time.Time `json:"remaining_at,omitzero"`
 	// These settings let the stream remove the message by itself: its maximum age (0 is unlimited), other limits, and a retention
 	// policy that removes consumed messages.
 	MaxAge   time.Duration `json:"max_age,omitempty"`
@@ -74,7 +76,8 @@ func (f *Fingerprint) hasLimitsOf(i *streamInfo) bool {
 // messages have to be checked.
 func (f *Fingerprint) provesIntact(i *streamInfo, m Mark) bool {
 	needsFirstMessage := f.Seq == 0 && m.MsgID != ""
-	if needsFirstMessage || !f.hasLimitsOf(i) {
+	mayLoseRemaining := f.Deleted > 0 && f.Deleted == m.Seq && f.MaxAge > 0 && i.state.Messages > 0 // RemainingAt must follow further deletions
+	if needsFirstMessage || mayLoseRemaining || !f.hasLimitsOf(i) {
 		return false
 	}
 	if !f.Created.Equal(i.created) || i.state.Last < m.Seq {
@@ -118,7 +121,7 @@ func (f *Fingerprint) isPurged(i *streamInfo, m Mark) bool {
 func (f *Fingerprint) expires(i *streamInfo, maxAge time.Duration) bool {
 	storedAt := f.StoredAt
 	if f.Seq <= f.Deleted { // only the messages that remained can show a purge
-		storedAt = f.FirstAt
+		storedAt = f.RemainingAt
 	}
 	if storedAt.IsZero() { // unknown, so any maximum age may have removed it
 		return maxAge > 0

@@ -25,6 +25,8 @@ type Stream struct {
 	Retention         jetstream.RetentionPolicy
 	Replicas          int
 	MaxMsgsPerSubject int64
+	// MaxAge is the one that the stream had when it was opened. 0 means no limit.
+	MaxAge time.Duration
 	// AtomicBatches is set if the stream accepts batches, and keeps all of their messages.
 	AtomicBatches bool
 
@@ -153,7 +155,7 @@ func (s *Stream) take(c *jetstream.StreamConfig) {
 	s.bounds = s.conn.bounds[s.Name]
 	s.MaxMsgSize = int(c.MaxMsgSize)
 	s.DuplicateWindow = c.Duplicates
-	s.Retention = c.Retention
+	s.MaxMsgsPerSubject, s.MaxAge = c.MaxMsgsPerSubject, c.MaxAge
 	s.Replicas = c.Replicas
 	s.MaxMsgsPerSubject = c.MaxMsgsPerSubject
 	suitsBatches := c.AllowAtomicPublish && !s.removes() && c.RePublish == nil

@@ -201,9 +201,26 @@ func (v *Verifier) checkGone(ctx context.Context, gone Fingerprint, info *stream
 		return v.purged(info, m, gone.Seq)
 	}
 	if !gone.Consumed && info.state.Messages > 0 && info.state.First <= gone.Seq {
-		v.fingerprint.Deleted = gone.Seq
+		return v.noteDeleted(ctx, gone.Seq, info)
 	}
 	return nil
+}
+
+// noteDeleted records that the message at seq was deleted while older ones remained. Only a maximum age needs the time of the newest one.
+func (v *Verifier) noteDeleted(ctx context.Context, seq uint64, info *streamInfo) error {
+	v.fingerprint.Deleted, v.fingerprint.RemainingAt = seq, info.state.FirstAt
+	if info.config.MaxAge == 0 {
+		return nil
+	}
+	last, err := v.stream.searchLast(ctx, ">", info.state.First, seq)
+	if err != nil {
+		return err
+	}
+	newest, err := v.stream.get(ctx, last)
+	if newest != nil {
+		v.fingerprint.RemainingAt = newest.At
+	}
+	return err
 }
 
 // recreated corrects how far the loss reaches in a stream that was created again. It reaches to the mark, or to the fingerprint's
@@ -256,7 +273,7 @@ func (v *Verifier) updateFingerprint(ctx context.Context, info *streamInfo, m Ma
 		}
 	}
 	if v.fingerprint.Deleted == m.Seq {
-		next.Deleted = m.Seq
+		next.Deleted, next.RemainingAt = m.Seq, v.fingerprint.RemainingAt
 	}
 	next.recordStream(info)
 	v.fingerprint, v.state = next, info.state

@@ -340,12 +340,17 @@ func TestOlderMessagesMayExpireAfterTheNewestWasDeleted(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		// The other messages are an hour older than the deleted one.
 		seen, emptied := v.Fingerprint(), *v.last
-		seen.FirstAt = emptied.state.LastAt.Add(-time.Hour)
+		if newest, err := s.GetMsg(ctx, 9); err != nil || !seen.RemainingAt.Equal(newest.Time) {
+			t.Fatalf("the newest remaining message is taken to be of %s: %v", seen.RemainingAt, err)
+		}
+
+		// That message is an hour older than the deleted one, and the first is about to expire.
+		seen.RemainingAt = emptied.state.LastAt.Add(-time.Hour)
+		seen.FirstAt = emptied.state.LastAt.Add(-24 * time.Hour)
 		emptied.state = State{First: m.Seq + 1, Last: m.Seq, LastAt: emptied.state.LastAt}
 		for age, want := range map[time.Duration]error{23 * time.Hour: ErrPurged, 24 * time.Hour: nil} {
-			emptied.now = seen.FirstAt.Add(age)
+			emptied.now = seen.RemainingAt.Add(age)
 			next := v.stream.NewVerifier(seen)
 			next.from = m.Seq
 			err := next.compare(ctx, &emptied, m)

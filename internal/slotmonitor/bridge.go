@@ -117,5 +117,5 @@ func (b *Bridge) NeedsJetStream(p health.Problem) bool {
 
 // ReportsDropped reports whether the bridge, which may be nil, has found an outbox dropped.
 func (b *Bridge) ReportsDropped(table string) bool {
-	return b != nil && slices.ContainsFunc(b.Degraded, func(p health.Problem) bool { return p.What == health.Dropped(table) })
+	return b != nil && slices.ContainsFunc(b.Degraded, func(p health.Problem) bool { return p.What == health.ProblemDropped+" "+table })
 }

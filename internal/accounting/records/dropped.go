@@ -10,6 +10,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/publish"
+	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 // FindDropped returns the outboxes that the source has published, and that were dropped, in the order of the configuration. A polling source
@@ -28,6 +29,10 @@ func (s Store) FindDropped(ctx context.Context, sql *pgx.Conn) ([]string, error)
 	if err != nil && !errors.As(err, new(*publish.CheckpointError)) {
 		return nil, errorpolicy.FromNATS(err)
 	}
+	srv, err := slot.Inspect(ctx, sql, s.source.Slot)
+	if err != nil || cp == nil || !isOf(cp.Identity, srv) {
+		return nil, err
+	}
 	known, _ := history.CatalogOf(cp)
 	now, err := s.source.ReadCatalog(ctx, sql, known)
 	if err != nil {
@@ -35,4 +40,9 @@ func (s Store) FindDropped(ctx context.Context, sql *pgx.Conn) ([]string, error)
 	}
 	dropped := now.Dropped()
 	return slices.DeleteFunc(absent, func(table string) bool { return !dropped.Has(table) }), nil
+}
+
+// isOf reports whether a checkpoint's OIDs are those of the server's database, as far as the role may read that. A restored one has others.
+func isOf(saved publish.Identity, srv *slot.Server) bool {
+	return saved.DatabaseOID == srv.DatabaseOID && (srv.SystemID == "" || srv.SystemID == saved.SystemID)
 }

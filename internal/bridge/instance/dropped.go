@@ -17,7 +17,7 @@ func (r *Resources) ShowDropped(c *slot.Catalog, confirmed decoder.LSN) {
 		if dropped.Has(table) {
 			why = "outbox " + table + " was dropped, so its rows cannot be compared with the stream; " + r.stepAfterDrop(confirmed >= dropped[table].Before)
 		}
-		r.Health.Degrade(health.Dropped(table), why)
+		r.Health.Degrade(health.ProblemDropped+" "+table, why)
 	}
 }
 
@@ -44,7 +44,7 @@ func (r *Resources) ShowAbsentFeatures(c *slot.Catalog) {
 		if !dropped.Has(o.Table.Name) { // that report suffices
 			why = describeAbsent(o, c.Features[o.Features.Table])
 		}
-		r.Health.Degrade(health.Features(o.Table.Name), why)
+		r.Health.Degrade(health.ProblemFeatures+" "+o.Table.Name, why)
 	}
 }
 

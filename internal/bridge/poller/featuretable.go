@@ -68,7 +68,7 @@ func (t *table) followFeatureTable(ctx context.Context) error {
 		why = "table " + now.Name + " was dropped, so the events of " + t.Table.Name + " are published without a geometry; " +
 			"restore the table, or remove the outbox from outboxes once it has no pending rows"
 	}
-	t.res.Health.Degrade(health.Features(t.Table.Name), why)
+	t.res.Health.Degrade(health.ProblemFeatures+" "+t.Table.Name, why)
 	if now == t.seenFeatures {
 		return nil
 	}

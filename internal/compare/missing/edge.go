@@ -49,10 +49,12 @@ type rank struct {
 }
 
 // edgeAt returns an edge if the table's earlier messages have expired, or are in another stream. There is none if single messages were
-// deleted, because any row may then have lost its own.
+// deleted, because any row may then have lost its own. But a stream with a maximum age keeps its edge: it has such holes after the purge of
+// each tenant that leaves, and a repair would store expired events again.
 func (f *facts) edgeAt(start *start, doubtful string) *edge {
 	beginsLater := f.stream.isTrimmed() || !f.As.Moved.IsZero()
-	if !beginsLater || f.stream.Deleted > 0 {
+	expires := f.Stream != nil && f.Stream.MaxAge > 0
+	if !beginsLater || f.stream.Deleted > 0 && !expires {
 		return nil
 	}
 	return &edge{rows: not(outboxsql.Or(doubtful, f.dated(">", start.since))), began: f.stream.firstMessages[0].at}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 
@@ -65,5 +66,20 @@ func TestEdgeHidesNoLostRows(t *testing.T) {
 				t.Errorf("counted %+v, want %d missing", counts, tc.missing)
 			}
 		})
+	}
+}
+
+func TestATenantsPurgeKeepsTheEdgeOfAStreamWithAMaximumAge(t *testing.T) {
+	for maxAge, want := range map[time.Duration]int64{0: 3, time.Hour: 0} {
+		s := newSetup(t, 30, jetstream.StreamConfig{MaxMsgs: 27, MaxAge: maxAge})
+		s.put(message(5), message(15), message(7)) // they expire
+		s.putRows(1, 30, 5, 15, 7)
+		testkit.Exec(t, s.url, "DELETE FROM outbox WHERE id = 21")
+		stream, err := s.js.Stream(t.Context(), "OUT")
+		s.must(err)
+		s.must(stream.DeleteMsg(t.Context(), 21))
+		if counts, got := s.compare(func(*missing.Comparison) {}); counts.Missing != want {
+			t.Errorf("with max_age %s: found %v and %+v, want %d missing", maxAge, got, counts, want)
+		}
 	}
 }

@@ -49,7 +49,7 @@ func Broken(ctx context.Context, db *pgx.Conn, all []Installed, layers map[strin
 			faults = append(faults, Fault{c.Table, "a capture trigger is disabled or missing", Again(c.Table)})
 		case tenants[c.Outbox] != "" && !c.writesTenant(tenants[c.Outbox]):
 			faults = append(faults, Fault{
-				c.Table, "the capture is older than the default of " + c.Outbox + "." + tenants[c.Outbox] + ", so its events get the tenant pg_catalog", Again(c.Table),
+				c.Table, "the capture leaves " + c.Outbox + "." + tenants[c.Outbox] + " to its default, so its events can get a wrong tenant", Again(c.Table),
 			})
 		case c.Features && layer != "" && layer != c.Table:
 			var view bool // which may show the captured table

@@ -44,11 +44,5 @@ const (
 	ProblemShared     = "shared" // a standby has a fault that the active bridge has too
 )
 
-// Dropped returns the name of ProblemDropped for a table.
-func Dropped(table string) string { return ProblemDropped + " " + table }
-
-// Features returns the name of ProblemFeatures for an outbox.
-func Features(outbox string) string { return ProblemFeatures + " " + outbox }
-
 // LockOn returns the name of ProblemLock for one table.
 func LockOn(table string) string { return ProblemLock + " on " + table }
