@@ -76,7 +76,7 @@ func likeness(o setup.Found) string {
 	}
 	facts := factsOf(&o, false)
 	schema, name, _ := strings.Cut(o.Table, ".")
-	return name + " " + o.Kind + strings.NewReplacer(schema+".", ".", " "+schema+"}", "}").Replace(fmt.Sprint(facts))
+	return name + " " + o.Kind + strings.NewReplacer(schema+".", ".", "{value: "+schema+"}", "").Replace(fmt.Sprint(facts))
 }
 
 // printAlike prints only the rows of outboxes that are like the first one.

@@ -52,10 +52,12 @@ func (r *redelivery) count(ctx context.Context, v *verify.Verifier) error {
 		return err
 	}
 	if *r.json {
-		return printJSON(r.cmd.OutOrStdout(), r.addDropped(map[string]any{
+		answer := map[string]any{
 			"rows": n, "parked": parked,
 			"left_out": r.leftOut, "done_before": r.doneBefore(), "done_before_outboxes": r.oldRelay,
-		}))
+		}
+		r.addDropped(answer)
+		return printJSON(r.cmd.OutOrStdout(), answer)
 	}
 
 	if n+parked+r.doneBefore() == 0 {
@@ -87,10 +89,12 @@ func (r *redelivery) publish(ctx context.Context, v *verify.Verifier) error {
 		return err
 	}
 	if *r.json {
-		err := printJSON(r.cmd.OutOrStdout(), r.addDropped(map[string]any{
+		answer := map[string]any{
 			"run": run, "published": done.Rows, "refused": done.Refused, "parked": done.Parked,
 			"left_out": r.leftOut, "done_before": r.doneBefore(), "done_before_outboxes": r.oldRelay,
-		}))
+		}
+		r.addDropped(answer)
+		err := printJSON(r.cmd.OutOrStdout(), answer)
 		if err != nil {
 			return err
 		}

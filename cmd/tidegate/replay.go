@@ -215,9 +215,11 @@ func (f *replayFlags) replace(ctx context.Context, cmd *cobra.Command, v *verify
 	out.Say(deletedAreLost)
 	f.printAllLeftOut()
 	if *f.json {
-		err = printJSON(cmd.OutOrStdout(), f.addDropped(map[string]any{
+		answer := map[string]any{
 			"published": result.Missing - result.Parked, "parked": result.Parked, "left_out": f.leftOut, "left_out_rows": result.LeftOut,
-		}))
+		}
+		f.addDropped(answer)
+		err = printJSON(cmd.OutOrStdout(), answer)
 	}
 	if err == nil && !window.Bounded() { // otherwise the operator has chosen where to begin
 		err = doubtfulRowsError(result.LeftOut)

@@ -369,5 +369,6 @@ func (f *verifyFlags) printJSON(w io.Writer, r *verify.Repaired, kept *findings,
 	if len(f.dropped) > 0 {
 		out["clean"] = false
 	}
-	return printJSON(w, f.addDropped(out))
+	f.addDropped(out)
+	return printJSON(w, out)
 }

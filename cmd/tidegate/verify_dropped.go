@@ -48,10 +48,9 @@ func (f *verifyFlags) withDropped(found error) error {
 	return &exitcode.Error{Code: exitcode.Found, Err: err, Hint: "tidegate doctor says when to remove " + units.Agree(n, "it", "them") + " from outboxes"}
 }
 
-// addDropped adds the dropped outboxes to a JSON result, and returns that.
-func (f *verifyFlags) addDropped(result map[string]any) map[string]any {
+// addDropped adds the dropped outboxes to a JSON result.
+func (f *verifyFlags) addDropped(result map[string]any) {
 	if len(f.dropped) > 0 {
 		result["dropped"] = f.dropped
 	}
-	return result
 }

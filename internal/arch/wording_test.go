@@ -44,7 +44,7 @@ var readsText = map[string][]string{
 		"internal/text/screen/advice.go", "internal/text/screen/screen.go continuesCommand",
 	},
 	"the advice of a gap, which is pinned with its record": {"internal/condition/reports.go restriction"},
-	"whether one message repeats another":                  {"cmd/tidegate/status_text.go addSlot", "internal/operate/delivery/delivery.go await", "internal/operate/doctor/print_alike.go"},
+	"whether one message repeats another":                  {"cmd/tidegate/init_report.go likeness", "cmd/tidegate/status_text.go addSlot", "internal/operate/delivery/delivery.go await", "internal/operate/doctor/print_alike.go"},
 	"a Go field's name, which is shown as its flag":        {"internal/operate/delivery/delivery.go declarations"},
 }
 
