@@ -84,7 +84,7 @@ func (d departure) wantReport(bridge *testkit.Process, text string) {
 	testkit.Eventually(d.t, time.Minute, func() bool {
 		status, report := bridge.Get(d.t, "/readyz")
 		return status == http.StatusOK && strings.Contains(report, text)
-	}, "the bridge is ready, and reports "+text)
+	}, "the bridge is ready, and reports %s", text)
 }
 
 func (d departure) wantInBody(m audit.Message, text string) {

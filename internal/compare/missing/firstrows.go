@@ -56,7 +56,7 @@ func (t *table) readFirstRows(ctx context.Context, tx pgx.Tx, messages []firstMe
 	found := make([]*firstRow, len(messages))
 	var ev event.Event
 	sql := "SELECT " + strings.Join(columns, ", ") + ", " + t.identity() + t.sql.From() + " WHERE "
-	take := func(row decoder.Tuple, _ outboxsql.Omitted) error { //nolint:unparam // Rows needs this type
+	take := func(row decoder.Tuple, _ outboxsql.Omitted) error {
 		t.identify(&ev, row[len(columns):])
 		xid, _ := strconv.ParseUint(string(row[0].Data), 10, 64) // a frozen row of an old cluster counts as 0
 		for _, i := range byID[undated(string(ev.Key))] {

@@ -11,6 +11,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/geo/features"
 	"github.com/tidegate-cdc/tidegate/internal/geo/lookup"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/router"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -182,11 +183,10 @@ func TestPreviousGeometryNeedsReplicaIdentityFull(t *testing.T) {
 // Subscribers of one outbox have not received what another outbox published.
 func TestPreviousGeometryIsTrackedPerOutbox(t *testing.T) {
 	s := newFeatureReceiver(t)
-	other := *s.outboxes["public.events"]
-	table := *other.Table
+	first := s.outboxes["public.events"]
+	table := *first.Table
 	table.Name = "public.others"
-	other.Table = &table
-	s.outboxes[table.Name] = &other
+	s.outboxes[table.Name] = &source.Outbox{Table: &table, Features: first.Features, Places: first.Places, FeatureTable: first.FeatureTable}
 	s.begin()
 	s.change("a 1 A", "a 2 B")
 	s.emit("a", "2")
