@@ -155,7 +155,8 @@ func (s *Stream) take(c *jetstream.StreamConfig) {
 	s.bounds = s.conn.bounds[s.Name]
 	s.MaxMsgSize = int(c.MaxMsgSize)
 	s.DuplicateWindow = c.Duplicates
-	s.MaxMsgsPerSubject, s.MaxAge = c.MaxMsgsPerSubject, c.MaxAge
+	s.Retention = c.Retention
+	s.MaxAge = c.MaxAge
 	s.Replicas = c.Replicas
 	s.MaxMsgsPerSubject = c.MaxMsgsPerSubject
 	suitsBatches := c.AllowAtomicPublish && !s.removes() && c.RePublish == nil
