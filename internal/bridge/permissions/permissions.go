@@ -20,8 +20,8 @@ import (
 const (
 	// askTimeout is how long the server may take to tell the permissions. A start waits for it.
 	askTimeout = 2 * time.Second
-	// calmFor is how long sessions must work before a refusal counts as ended, if the server does not tell the permissions. Each session
-	// begins with the rows that the last one has left, so a refusal that lasts is met again sooner.
+	// calmFor is how long sessions must work before a refusal counts as ended, although no permission has changed: the row may have been
+	// corrected or deleted. Each session begins with the rows that the last one has left, so a refusal that lasts is met again sooner.
 	calmFor = 15 * time.Second
 )
 
@@ -112,11 +112,13 @@ func (w *Watcher) judge(grant *publish.Grant, now time.Time) {
 
 	// A refused request that is no need may never be made again, for example because someone else has created the stream.
 	refusesNeed := slices.ContainsFunc(w.needs, func(n need) bool { return n.includes(w.refused) })
+	// A standby tries no row, so only a grant ends its refusal.
+	awaitsGrant := refusesNeed && w.health.Readiness().Role == health.RoleStandby
 
 	switch {
 	case grant != nil && w.isEnough(*grant):
 		w.clear()
-	case grant != nil && (w.lacking != "" || refusesNeed):
+	case grant != nil && (w.lacking != "" || awaitsGrant):
 		w.calmSince = now
 		w.report()
 	case w.health.Reported(health.ProblemSession):

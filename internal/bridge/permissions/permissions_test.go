@@ -42,11 +42,15 @@ func TestARefusalIsReportedUntilItHasEnded(t *testing.T) {
 		name         string
 		grant        *publish.Grant
 		sessionFails bool
+		standsBy     bool
 		after        time.Duration
 		want         string
 	}{
-		{name: "still denied", grant: denying("outbox.secret.>"), after: time.Hour, want: oneOfMany},
-		{name: "still not allowed", grant: &publish.Grant{Allow: []string{"outbox.order.*"}}, after: time.Hour, want: oneOfMany},
+		{name: "still denied, soon after", grant: denying("outbox.secret.>"), want: oneOfMany},
+		{name: "still denied, and sessions fail", grant: denying("outbox.secret.>"), sessionFails: true, after: time.Hour, want: oneOfMany},
+		{name: "still denied, but the row was corrected", grant: denying("outbox.secret.>"), after: calmFor},
+		{name: "still denied to a standby", grant: denying("outbox.secret.>"), standsBy: true, after: time.Hour, want: oneOfMany},
+		{name: "still not allowed", grant: &publish.Grant{Allow: []string{"outbox.order.*"}}, standsBy: true, after: time.Hour, want: oneOfMany},
 		{name: "all denied", grant: denying("outbox.>"), want: "outbox.*.*"},
 		{name: "allowed", grant: denying("outbox.other.>")},
 		{name: "not told, soon after", want: oneOfMany},
@@ -60,6 +64,9 @@ func TestARefusalIsReportedUntilItHasEnded(t *testing.T) {
 		h.Prove() // other rows make progress
 		if c.sessionFails {
 			h.Report(health.ProblemSession, "PostgreSQL is down")
+		}
+		if c.standsBy {
+			h.SetRole(health.RoleStandby, "another")
 		}
 
 		w.judge(c.grant, w.calmSince.Add(c.after))
