@@ -28,6 +28,8 @@ func (s *Stream) VerifyDuplicate(ctx context.Context, seq uint64, r *Row) (same 
 		return false, ErrForgotten
 	case stored == nil:
 		return s.hasRemovedItself(ctx, seq)
+	case r.isEarlierAttempt(stored):
+		return true, nil
 	case !r.isIn(stored):
 		return false, nil
 	case r.Varies || stored.Subject == r.Outgoing().Subject || s.isRerouted(r, stored):
@@ -35,6 +37,16 @@ func (s *Stream) VerifyDuplicate(ctx context.Context, seq uint64, r *Row) (same 
 	}
 	// Only the subject differs. The message is r's own if the stream has changed that subject itself.
 	return s.transforms(ctx)
+}
+
+// isEarlierAttempt reports whether r was parked, and a stored message comes from the same insert. Their contents may differ, because each
+// retry may read a corrected row. A restore can repeat a position, but not its commit time.
+func (r *Row) isEarlierAttempt(stored *Message) bool {
+	if !r.OutOfOrder || r.Position.IsZero() || stored.Position() != r.Position {
+		return false
+	}
+	committed := event.Header{Name: event.HeaderCommittedAt, Value: stored.Header.Get(event.HeaderCommittedAt)}
+	return slices.Contains(r.Outgoing().Headers, committed)
 }
 
 // hasRemovedItself is the result of VerifyDuplicate for a message that is gone, although it is younger than the duplicate window. It

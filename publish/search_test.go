@@ -56,6 +56,29 @@ func TestSubjectTellsEventsApartOnlyIfRowsChooseIt(t *testing.T) {
 	}
 }
 
+func TestAnEarlierRetryOfAParkedRowIsItsOwnMessage(t *testing.T) {
+	c := connect(t, startServer(t, nil))
+	s := ensure(t, c, StreamConfig{Name: "S"}, "x.*")
+	committedAt := func(at string) *Row {
+		r := rowFor(s, "a", 1)
+		r.Msg.Headers = append(r.Msg.Headers, event.Header{Name: event.HeaderCommittedAt, Value: at})
+		return r
+	}
+	seq := put(t, c, committedAt("noon"))
+	for name, row := range map[string]struct {
+		committed string
+		index     uint32
+		same      bool
+	}{"the same insert": {"noon", 0, true}, "another position": {"noon", 1, false}, "after a restore": {"night", 0, false}} {
+		r := committedAt(row.committed)
+		r.OutOfOrder, r.Msg.Body = true, []byte("corrected again")
+		r.Position.Index += row.index
+		if same, err := s.VerifyDuplicate(testContext(t), seq, r); err != nil || same != row.same {
+			t.Errorf("%s: same is %v, %v", name, same, err)
+		}
+	}
+}
+
 func TestADuplicateOfAPurgedMessageIsNotStored(t *testing.T) {
 	for perSubject, want := range map[int64]error{-1: ErrForgotten, 1: nil} { // that limit can have removed it
 		ctx, c := testContext(t), connect(t, startServer(t, nil))

@@ -40,7 +40,8 @@ func newParkedRetryCmd(s *settings) *cobra.Command {
 		Use:   "retry ID... | --aggregate TYPE/ID | --table SCHEMA.TABLE | --all",
 		Short: "Publish parked rows",
 		Long: "Publishes parked rows, and then the rows that wait behind them, in order. Fix the cause first, and restart the bridge if you have\n" +
-			"changed its configuration. ID is a number in the list, or schema.table:id." + requestHelp,
+			"changed its configuration. If a value is wrong, correct the row in its table with UPDATE.\n" +
+			"ID is a number in the list, or schema.table:id." + requestHelp,
 		Example: "  tidegate parked retry 17\n" +
 			"  tidegate parked retry public.outbox:42 --timeout 2m\n" +
 			"  tidegate parked retry --aggregate order/1001",

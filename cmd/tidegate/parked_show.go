@@ -104,7 +104,7 @@ func whatToDo(r *parking.Row, blocker uint64) string {
 	case r.State == parking.Waiting:
 		return "nothing: a running bridge publishes it"
 	}
-	text := fmt.Sprintf("fix the cause, then tidegate parked retry %d; or discard it: tidegate parked discard %[1]d --yes", r.Queue)
+	text := fmt.Sprintf("fix the cause or UPDATE the row in its table, then tidegate parked retry %d; or discard it: tidegate parked discard %[1]d --yes", r.Queue)
 	if len(r.Content.Columns) == 0 || r.Content.Incomplete() != "" {
 		text += ". The row's values are not stored here, so retry reads it from its table"
 	}

@@ -22,7 +22,7 @@ func LastRows(ctx context.Context, tx pgx.Tx, t *Table, condition string, limit 
 	values := t.keyAnd(append(t.Aggregate().columns(), t.Binding.Field("event_type").Column)...)
 	sql := "SELECT " + t.stateColumns() + ", " + values + t.From() + " WHERE " + condition + " ORDER BY " + t.order.SQL()
 	err := t.Rows(ctx, tx, sql, nil, 4, func(row decoder.Tuple, omitted Omitted) error {
-		each(Row{t.Binding, row[4:], IsTrue(row[0]), IsTrue(row[1]), IsTrue(row[2]), string(row[3].Data), omitted})
+		each(Row{t.Binding, row[4:], IsTrue(row[0]), IsTrue(row[1]), IsTrue(row[2]), string(row[3].Data), omitted, false})
 		return nil
 	})
 	if err != nil {

@@ -59,6 +59,8 @@ type Row struct {
 	// NotBefore is the time for which the row waits (see Spec.Due), as in RFC 3339 or "infinity". It is empty if the row is due.
 	NotBefore string
 	Omitted   Omitted
+	// HasTwin is set by One if another row has the same key.
+	HasTwin bool
 }
 
 // One returns the row that has an id. If several have it, it prefers our own, and the one with the key (see event.AppendKey), which
@@ -113,13 +115,18 @@ func readOne(ctx context.Context, conn *pgx.Conn, s Spec, key string, args []any
 		r.Binding = t.Binding
 
 		const valuesAt = 4 // after the stateColumns
-		var found event.Event
+		var found, other event.Event
 		sql := "SELECT " + t.stateColumns() + ", " + t.All() + t.From() + where(t)
 		return t.Rows(ctx, tx, sql, args, valuesAt, func(row decoder.Tuple, omitted Omitted) error {
-			if r.Values != nil && (key == "" || string(found.Key) == key) {
+			if r.Values != nil && key == "" {
 				return nil
 			}
-			r = Row{t.Binding, nil, IsTrue(row[0]), IsTrue(row[1]), IsTrue(row[2]), string(row[3].Data), omitted}
+			if r.Values != nil && string(found.Key) == key {
+				_ = t.Binding.Fill(&other, row[valuesAt:])
+				r.HasTwin = r.HasTwin || string(other.Key) == key
+				return nil
+			}
+			r = Row{t.Binding, nil, IsTrue(row[0]), IsTrue(row[1]), IsTrue(row[2]), string(row[3].Data), omitted, false}
 			for _, v := range row[valuesAt:] {
 				v.Data = bytes.Clone(v.Data) // an empty value must not become nil, which is NULL
 				r.Values = append(r.Values, v)

@@ -23,12 +23,17 @@ import (
 )
 
 // UnpublishableError is the reason why a row cannot be read from the bucket or from its table.
-type UnpublishableError struct{ why string }
+type UnpublishableError struct {
+	why string
+	// cause is the error of reading the table, or nil.
+	cause error
+}
 
 func (e *UnpublishableError) Error() string { return e.why }
+func (e *UnpublishableError) Unwrap() error { return e.cause }
 
 // ErrExcluded means that the values with which a row was parked show that it is no event.
-var ErrExcluded = &UnpublishableError{"outboxes[].only excludes it, so it was discarded"}
+var ErrExcluded = &UnpublishableError{why: "outboxes[].only excludes it, so it was discarded"}
 
 // IsUnpublishable reports whether err is an *UnpublishableError.
 func IsUnpublishable(err error) bool {
@@ -94,33 +99,38 @@ func (r *Reader) bind(ctx context.Context, t *event.Table) (*event.Binding, erro
 func (r *Reader) Parked(ctx context.Context, p *parking.Row) (*inflight.Row, error) {
 	o := r.res.Source.Outbox(p.Table)
 	if o == nil {
-		return nil, &UnpublishableError{fmt.Sprintf("table %s is not configured as an outbox", p.Table)}
+		return nil, &UnpublishableError{why: fmt.Sprintf("table %s is not configured as an outbox", p.Table)}
 	}
 	binding, values, err := r.contentOf(ctx, o, p)
 	if err != nil {
 		return nil, err
 	}
+	return r.rowOf(p, o, binding, values), nil
+}
+
+// rowOf returns a row with these values, and with the origin of p.
+func (r *Reader) rowOf(p *parking.Row, o *source.Outbox, binding *event.Binding, values decoder.Tuple) *inflight.Row {
 	in := r.res.Pool.Row(inflight.Record{
 		Outbox: o, Binding: binding, Values: values,
 		Origin: inflight.Origin{Position: p.Position, CommittedAt: p.Content.CommittedAt, Late: p.Late, Run: p.Run},
 	})
 	in.Pub.OutOfOrder = true
 	in.Pub.Missing = p.Late != event.LateParked && p.Run == "" && p.Position.IsZero()
-	if p.Late != event.LateReplay && mayBeOvertaken(in, p) {
+	if p.Late != event.LateReplay && MayBeOvertaken(in, p) {
 		in.Event.Late = event.LateRepair
 	}
-	return in, nil
+	return in
 }
 
-// mayBeOvertaken reports whether later rows of r's aggregate did not wait for it: it was parked without an aggregate, or under
+// MayBeOvertaken reports whether later rows of r's aggregate did not wait for it: it was parked without an aggregate, or under
 // another one.
-func mayBeOvertaken(r *inflight.Row, p *parking.Row) bool {
+func MayBeOvertaken(r *inflight.Row, p *parking.Row) bool {
 	own := event.AggregateKey(nil, p.Table, r.Event.AggregateType, r.Event.AggregateID)
 	return p.Aggregate != r.Outbox.TableQueueKey && p.Aggregate != parking.AggregateOf(own)
 }
 
-// contentOf returns the values of a parked row. They are read from the table if the row was larger than publish.max_row, if a
-// column is mapped now that was not parked, or if a value has to be corrected there. So they are if outboxes[].only cannot be judged
+// contentOf returns the values of a parked row. They are read from the table if the row was larger than publish.max_row, or if a
+// column is mapped now that was not parked. So they are if outboxes[].only cannot be judged
 // without the table's types. If the filter certainly excludes the row, the error is ErrExcluded.
 func (r *Reader) contentOf(ctx context.Context, o *source.Outbox, p *parking.Row) (*event.Binding, decoder.Tuple, error) {
 	why := "was larger than publish.max_row when it was parked"
@@ -132,8 +142,6 @@ func (r *Reader) contentOf(ctx context.Context, o *source.Outbox, p *parking.Row
 			return nil, nil, ErrExcluded
 		case !selected:
 			why = "was parked with a value that outboxes[].only may exclude"
-		case o.Changes == nil && inflight.CheckStray(binding, p.Content.Values) != nil:
-			why = "was parked with a byte that cannot be converted to UTF-8"
 		case lacked != "":
 			why = "was parked without column " + lacked + ", which is mapped now"
 		case err != nil:
@@ -179,7 +187,7 @@ func (r *Reader) fromTable(ctx context.Context, conn *pgx.Conn, o *source.Outbox
 		id = []byte(event.KeyID(p.Key))
 	}
 	if id == nil {
-		return nil, nil, &UnpublishableError{fmt.Sprintf("the row %s, and without its id it cannot be read from table %s%s", why, o.Table.Name, mappingAdvice(o, p))}
+		return nil, nil, &UnpublishableError{why: fmt.Sprintf("the row %s, and without its id it cannot be read from table %s%s", why, o.Table.Name, mappingAdvice(o, p))}
 	}
 
 	row, err := outboxsql.One(ctx, conn, o.Spec().Within(r.res.Conn.MaxPayload()), id, p.Key)
@@ -187,7 +195,7 @@ func (r *Reader) fromTable(ctx context.Context, conn *pgx.Conn, o *source.Outbox
 		return nil, nil, err
 	}
 	if err != nil {
-		return nil, nil, &UnpublishableError{err.Error()}
+		return nil, nil, &UnpublishableError{why: err.Error(), cause: err}
 	}
 
 	binding, values := row.Binding, row.Values
@@ -202,7 +210,16 @@ func (r *Reader) fromTable(ctx context.Context, conn *pgx.Conn, o *source.Outbox
 	if !sameKey && !unchanged {
 		return r.withoutTable(ctx, conn, o, p, why)
 	}
-	return binding, values, r.checkRow(o, row)
+	if err := r.checkRow(o, row); err != nil {
+		return nil, nil, err
+	}
+	switch isParked := p.Name != ""; {
+	case isParked && row.HasTwin && p.Content.Columns == nil:
+		return nil, nil, ErrReused
+	case isParked && isScrubbed(binding, values, &p.Content):
+		return nil, nil, ErrScrubbed
+	}
+	return binding, values, nil
 }
 
 // withoutTable returns the values of a parked row that is no longer in its table, if it only lacks columns that were added after it. That
@@ -221,7 +238,7 @@ func (r *Reader) withoutTable(ctx context.Context, conn *pgx.Conn, o *source.Out
 			return binding, values, r.checkRow(o, outboxsql.Row{Binding: binding, Values: values})
 		}
 	}
-	return nil, nil, &UnpublishableError{fmt.Sprintf("the row %s, and is no longer in table %s%s", why, o.Table.Name, mappingAdvice(o, p))}
+	return nil, nil, &UnpublishableError{why: fmt.Sprintf("the row %s, and is no longer in table %s%s", why, o.Table.Name, mappingAdvice(o, p))}
 }
 
 // mappingAdvice returns the end of the error for a row that lacks a mapped column, and "" for any other.
@@ -235,20 +252,27 @@ func mappingAdvice(o *source.Outbox, p *parking.Row) string {
 
 // checkRow returns an *UnpublishableError if a row that was read from its table cannot be published now.
 func (r *Reader) checkRow(o *source.Outbox, row outboxsql.Row) error {
+	switch {
+	case !row.Binding.Selects(row.Values): // it may have been updated, so an operator decides
+		return &UnpublishableError{why: fmt.Sprintf("outboxes[].only excludes the row as it is in table %s now", o.Table.Name)}
+	case row.NotBefore != "":
+		return &UnpublishableError{why: "the row is not due until " + row.NotBefore}
+	}
+	return checkSize(o, row)
+}
+
+// checkSize returns an *UnpublishableError if a row that was read from its table is too large to be published.
+func checkSize(o *source.Outbox, row outboxsql.Row) error {
 	size := 0
 	for _, v := range row.Values {
 		size += len(v.Data)
 	}
 	size = max(size, row.Omitted.Size)
 	switch most := o.Spec().MaxRow; {
-	case !row.Binding.Selects(row.Values): // it may have been updated, so an operator decides
-		return &UnpublishableError{fmt.Sprintf("outboxes[].only excludes the row as it is in table %s now", o.Table.Name)}
-	case row.NotBefore != "":
-		return &UnpublishableError{"the row is not due until " + row.NotBefore}
 	case most > 0 && size > most:
-		return &UnpublishableError{fmt.Sprintf("the row has %d bytes, more than publish.max_row, %d", size, most)}
+		return &UnpublishableError{why: fmt.Sprintf("the row has %d bytes, more than publish.max_row, %d", size, most)}
 	case row.Omitted.Err != nil:
-		return &UnpublishableError{row.Omitted.Err.Error()}
+		return &UnpublishableError{why: row.Omitted.Err.Error()}
 	}
 	return nil
 }

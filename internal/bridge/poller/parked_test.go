@@ -9,6 +9,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
+	"github.com/tidegate-cdc/tidegate/internal/testkit/inprocess"
 )
 
 // newParkingEnv returns a pollEnv whose stream refuses messages above 1000 bytes, so larger rows are parked.
@@ -64,6 +65,40 @@ func TestOnlyTheAggregateOfAParkedRowWaits(t *testing.T) {
 	e.WantEvents("a", "1 5 2 3 7")
 	e.WantStates("")
 	e.wantUnpublished("")
+}
+
+func TestAParkedRowWhosePayloadIsScrubbedStaysParked(t *testing.T) {
+	t.Parallel()
+	e := newParkingEnv(t)
+	e.Insert("a", 1, 2000)
+	testkit.Exec(t, e.URL, `INSERT INTO outbox (aggregate_type, aggregate_id, event_type, headers) VALUES ('order', 'b', '2', '{"Nats-Msg-Id": "1"}')`)
+	e.start(pollConfig)
+	testkit.Eventually(t, time.Minute, func() bool { return len(e.RowsIn(parking.Parked)) == 2 }, "both rows are parked")
+	testkit.Exec(t, e.URL, "UPDATE outbox SET payload = NULL, headers = NULL")
+	for range 2 {
+		if why := e.RequestAndWait(parking.Retry, "1"); !strings.Contains(why, "has become NULL") {
+			t.Fatalf("refused: %q", why)
+		}
+	}
+	e.RequestAndWait(parking.Retry, "2") // it never had a payload
+	e.WantEvents("b", "2")
+}
+
+func TestAParkedRowThatGetsAnotherAggregateIsARepair(t *testing.T) {
+	t.Parallel()
+	e := newParkingEnv(t)
+	e.Insert("a", 1, 2000)
+	e.Insert("b", 2, 10)
+	e.start(pollConfig)
+	e.WantEvents("b", "2")
+	e.WantStates("parked 1")
+	seen := e.Rows()
+	testkit.Exec(t, e.URL, "UPDATE outbox SET payload = '1', aggregate_id = 'b' WHERE event_type = '1'")
+	e.Resolve(parking.Retry, seen)
+	e.WantEvents("b", "2 1")
+	if late := inprocess.Stored(t, e.JS, "outbox.>")[1].Headers().Get(event.HeaderLate); late != event.LateRepair {
+		t.Errorf("it is marked %q", late)
+	}
 }
 
 // Rows without an aggregate are parked one by one. A row without an id is parked too, and its aggregate waits for it.

@@ -2,6 +2,7 @@ package poller
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -15,6 +16,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -66,6 +68,7 @@ func (s *sender) matchMessages(ctx context.Context, t *table, rows []*row, found
 		for _, it := range items[:n] {
 			s.budget.Add(-it.Row.Pub.Size)
 			r := ownerOf(it.Row)
+			r.message = cmp.Or(r.message, earlierRetry(t.described.Binding, s.parked.find(r), found.of(t, r)))
 			all.Go(func() error { return r.compare(ctx, s.res.Conn, &it.Row.Pub.Row, found.of(t, r)) })
 		}
 		if err := all.Wait(); err != nil {
@@ -73,6 +76,20 @@ func (s *sender) matchMessages(ctx context.Context, t *table, rows []*row, found
 		}
 		clear(items[:n])
 		items = items[n:]
+	}
+	return nil
+}
+
+// earlierRetry returns the message that an interrupted retry has stored for a parked row, or nil. Its content is not compared, because an
+// operator may have corrected the row once more. That needs keys that no other row uses. entry is nil if the row is not parked.
+func earlierRetry(b *event.Binding, entry *parking.Row, messages []*publish.Message) *publish.Message {
+	if entry == nil || !entry.State.Unresolved() || !b.IdentifiesRows() {
+		return nil
+	}
+	for _, m := range messages {
+		if m.At.After(entry.ParkedAt) && !strings.HasSuffix(m.MsgID(), event.LeftMark) {
+			return m
+		}
 	}
 	return nil
 }

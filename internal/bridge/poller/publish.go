@@ -178,6 +178,9 @@ func (s *sender) enqueue(ctx context.Context, b *batch, from, to int) error {
 	for _, r := range b.rows[from:to] {
 		r.parked = s.parked.find(r)
 		r.Pub.Begun = r.Pub.First != nil && r.hasLeft()
+		if err := s.refuseScrubbed(ctx, r); err != nil {
+			return err
+		}
 		switch {
 		case r.Pub.Done:
 			r.finished = true
@@ -196,6 +199,24 @@ func (s *sender) enqueue(ctx context.Context, b *batch, from, to int) error {
 		}
 	}
 	return nil
+}
+
+// refuseScrubbed makes a parked row Unpublishable if its payload has become NULL since it was parked.
+func (s *sender) refuseScrubbed(ctx context.Context, r *row) error {
+	if r.parked == nil || r.Pub.Done || !r.parked.State.Unresolved() {
+		return nil
+	}
+	binding := s.batch.described.Binding
+	var now parking.Content
+	now.Columns, now.Values = r.Content()
+	if !bucket.LacksPayload(binding, &now) {
+		return nil
+	}
+	before, err := parking.Load(ctx, s.res.Conn, r.parked.Source, r.parked.Name)
+	if before != nil && bucket.HadPayload(binding, &before.Content) {
+		r.Unpublishable = bucket.ErrScrubbed
+	}
+	return errorpolicy.FromNATS(err)
 }
 
 // free releases the memory of rows. The publisher must be idle. It sets row.Row to nil, and skips rows that are freed already. The other fields
@@ -230,13 +251,13 @@ func (s *sender) park(r *row, now time.Time) {
 	if r.parked == nil && s.parked.lacksRoom() { // no entry is written, and the row stays unpublished in its table
 		return
 	}
-	log := s.res.Log.With("error", parking.Readable(r.Unpublishable.Error()), "table", r.Outbox.Table.Name, "id", string(r.Event.ID))
+	log := s.res.Log.With("error", parking.Readable(r.Unpublishable.Error()), "table", r.Outbox.Table.Name, "id", string(r.Event.ID), "hint", parking.Hint)
 	entry := bucket.EntryOf(s.res.Config.Source.Name, r.Row, now)
 	entry.State, entry.Reason = parking.Parked, r.Unpublishable.Error()
 	entry.Aggregate = parking.AggregateOf(r.Pub.Aggregate)
 	entry.Hash = r.aggregate
 	entry.RowIdentity = r.rowIdentity
-	if s.batch.sql.Paged && (!r.hasAggregate() || r.Event.Late != "") {
+	if r.Event.Late == event.LateRepair || s.batch.sql.Paged && (!r.hasAggregate() || r.Event.Late != "") {
 		// Later rows of its aggregate may be published first, so a retry must mark it as late.
 		entry.Late = event.LateRepair
 	}
@@ -247,7 +268,9 @@ func (s *sender) park(r *row, now time.Time) {
 		log.Error("retry failed: the row stays parked")
 		entry.Queue, entry.ParkedAt = r.parked.Queue, r.parked.ParkedAt
 	}
-	entry.Content.Columns, entry.Content.Values = r.Content()
+	if !errors.Is(r.Unpublishable, bucket.ErrScrubbed) { // NULL in the entry would let the next retry publish the row
+		entry.Content.Columns, entry.Content.Values = r.Content()
+	}
 	s.write(entry, now)
 }
 

@@ -54,6 +54,9 @@ func (r *Received) LogReceived(log *slog.Logger) {
 	log.Info("command request received", "action", string(r.Request.Action), "rows", len(r.Request.Rows)+len(r.Request.Keys))
 }
 
+// Hint is logged with a row that is parked.
+const Hint = "fix the cause, or correct the row in its table with UPDATE; then run tidegate parked retry. tidegate parked lists the rows"
+
 // These sentences tell an operator, in Answer.Refused, why a request was not carried out for a row.
 const (
 	RefusedChanged      = "it has changed since the request was made; check it again"

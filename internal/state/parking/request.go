@@ -114,7 +114,7 @@ func (r *Row) IsAsSeen(ref Ref) bool {
 	if r.Revision == ref.Revision {
 		return true
 	}
-	// A new mapping rewrites the entry, but changes nothing that an operator sees.
+	// A new mapping, or a retry that finds another aggregate, rewrites the entry. It is still the row that the operator has meant.
 	return r.Remapped != 0 && r.Remapped <= ref.Revision && ref.Revision < r.Revision
 }
 

@@ -56,8 +56,10 @@ type Row struct {
 	Marker bool
 	// Hash and RowIdentity are set by a polling source: see outboxsql.ColAggregate and outboxsql.ColRowIdentity.
 	Hash, RowIdentity int64
-	// Remapped is the revision since which only Hash and RowIdentity have changed, or 0.
+	// Remapped is the revision since which the row has only got another aggregate or RowIdentity, or 0.
 	Remapped uint64
+	// Unmapped is set if the row's last release has failed because its outbox did not fit the configuration.
+	Unmapped bool
 	// HasLeft is set if the row is a moved feature, and the message for its previous place is stored.
 	HasLeft bool
 
@@ -196,6 +198,7 @@ const (
 	headerHash        = "Tidegate-Hash"
 	headerRowIdentity = "Tidegate-Place"
 	headerRemapped    = "Tidegate-Remapped"
+	headerUnmapped    = "Tidegate-Unmapped"
 	headerHasLeft     = "Tidegate-Has-Left"
 	headerQueue       = "Tidegate-Queue"
 	headerParts       = "Tidegate-Parts"
@@ -269,6 +272,9 @@ func (r *Row) fillHeaders(m *event.Message) {
 	}
 	if r.Remapped != 0 {
 		add(headerRemapped, strconv.FormatUint(r.Remapped, 10))
+	}
+	if r.Unmapped {
+		add(headerUnmapped, "true")
 	}
 	if r.HasLeft {
 		add(headerHasLeft, "true")
@@ -360,6 +366,7 @@ func Read(source string, e *publish.Message) (r *Row, ok bool) {
 	r.Hash, _ = strconv.ParseInt(get(headerHash), 10, 64)
 	r.RowIdentity, _ = strconv.ParseInt(get(headerRowIdentity), 10, 64)
 	r.Remapped, _ = strconv.ParseUint(get(headerRemapped), 10, 64)
+	r.Unmapped = get(headerUnmapped) != ""
 	r.HasLeft = get(headerHasLeft) != ""
 	return r, true
 }

@@ -55,10 +55,12 @@ func (p *Parker) Load(ctx context.Context) error {
 		}
 	}
 	for _, q := range p.queues {
-		// These rows were parked because their outbox did not fit the configuration. That may have been corrected since, so each session
-		// retries them once, without a command.
-		if q.ofUnreadableTable() {
-			q.rows[0].request = &activeRequest{}
+		for _, kept := range q.rows {
+			// These rows were parked because their outbox did not fit the configuration. That may have been corrected since, so each session
+			// retries them once, without a command.
+			if kept.State == parking.Parked && (q.ofUnreadableTable() || kept.Unmapped) {
+				kept.request = &activeRequest{}
+			}
 		}
 		p.advanceQueue(q, now)
 	}
@@ -100,6 +102,7 @@ func (p *Parker) reopen(kept *parkedRow) {
 	}
 	kept.queue = q
 	q.rows = append(q.rows, kept)
+	p.byKey[kept.rowKey()] = kept
 	p.count++
 }
 

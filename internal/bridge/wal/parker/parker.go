@@ -51,6 +51,8 @@ type Parker struct {
 	// resentUpTo is the highest outbox position among the rows that Load has put into rows. The slot sends a row only once in a session,
 	// so a row beyond this position cannot be in the bucket when it arrives.
 	resentUpTo event.Position
+	// byKey holds the unresolved rows of outboxes whose keys no later row has used: see Arrived.
+	byKey map[rowKey]*parkedRow
 	// queues holds every queue by its key.
 	queues map[string]*parkedQueue
 	// ready holds the queues whose first row may be released now. startRelease takes them from here.
@@ -96,6 +98,8 @@ type parkedQueue struct {
 	// blocked is set if a row that is being released turns out to be unpublishable. The rows behind it may have been read already. They
 	// must stay parked too, or they would overtake it.
 	blocked bool
+	// moving counts the corrected rows that are on their way to the queue of another aggregate: see moveCorrected.
+	moving int
 	// waiting holds the rows that have arrived for this queue while releasing is set. They are only in memory, and stay reserved, so after
 	// a crash the slot sends them again.
 	waiting []*inflight.Row
@@ -116,11 +120,20 @@ type parkedRow struct {
 	// is set once the current retry has found the change too large for a message. The retry then publishes the table row's present state
 	// instead: see repair.go.
 	follows, tooLarge bool
+	// fault is why the current retry could not publish the parked values of an outbox row, or nil. The retry then reads the row from its
+	// table: see correct.go. corrected is set if the values that are being published come from there.
+	fault     error
+	corrected bool
+	// reused is set if this session has seen a later insert with the row's key. The bucket may not have that record yet: see Arrived.
+	reused bool
 }
 
 // isRequested reports whether the row is being retried or discarded on request. The request may name this row, or an earlier change of
 // the same table row.
 func (p *parkedRow) isRequested() bool { return p.request != nil || p.follows }
+
+// isCommanded reports whether a command has asked for the row's retry or discard. Load's own retries do not count.
+func (p *parkedRow) isCommanded() bool { return p.request != nil && p.request.revision != 0 }
 
 // fetcher reads rows in the background: parked ones from the bucket, and requested ones from their tables. It has no access to the Parker's
 // state, so its methods may run outside the loop.
@@ -134,6 +147,7 @@ func newParker(s *pipeline.Session) *Parker {
 		session:    s,
 		res:        s.Resources,
 		rows:       map[string]*parkedRow{},
+		byKey:      map[rowKey]*parkedRow{},
 		queues:     map[string]*parkedQueue{},
 		ready:      map[*parkedQueue]bool{},
 		aggregates: map[*source.Outbox]int{},
@@ -232,7 +246,7 @@ func (p *Parker) park(r *inflight.Row, q *parkedQueue, now time.Time) {
 
 	if r.Unpublishable != nil {
 		p.session.Log.Error("row parked: it cannot be published", "error", parking.Readable(r.Unpublishable.Error()),
-			"table", r.Outbox.Table.Name, "id", string(r.Event.ID), "position", r.Pub.Position.String())
+			"table", r.Outbox.Table.Name, "id", string(r.Event.ID), "position", r.Pub.Position.String(), "hint", parking.Hint)
 	}
 	kept := &parkedRow{Row: p.describe(r, q), queue: q}
 	// After a restart, rows are released in the order in which the bucket has stored them. So the rows of one queue are written in one
@@ -244,7 +258,9 @@ func (p *Parker) park(r *inflight.Row, q *parkedQueue, now time.Time) {
 		lane = r.Outbox.UnreadableAggregate
 	}
 
+	p.Arrived(r, now) // NATS may have refused an earlier row with its key since it was dispatched
 	p.rows[name] = kept
+	p.byKey[kept.rowKey()] = kept
 	p.count++
 	q.writing++
 	r.Shed()

@@ -44,6 +44,11 @@ type fetched struct {
 	// tooLarge is set if this retry has already found the change too large for a message, so that fetch reads the present state of its
 	// table row instead. It is a copy of parkedRow.tooLarge, because fetch runs outside the loop, and must not read the original.
 	tooLarge bool
+	// fault is a copy of parkedRow.fault, and commanded is the result of its isCommanded.
+	fault     error
+	commanded bool
+	// correctedAt is set if the values of an outbox row come from its table. It is the end of the WAL at that time, and otherwise 0.
+	correctedAt decoder.LSN
 	// together is set if the row's entry may be requested from the bucket in parallel with those before it: see load.
 	together bool
 	loaded   *parking.Row
@@ -72,6 +77,9 @@ func (p *Parker) startRelease(now time.Time) {
 		bounded, cancel := context.WithTimeout(ctx, fetchTimeout)
 		defer cancel()
 		err := fetcher{p.res}.fetch(bounded, batch)
+		if err == nil {
+			p.awaitSlot(ctx, batch)
+		}
 		last := slices.MaxFunc(batch, func(a, b *fetched) int { return cmp.Compare(a.readAt, b.readAt) })
 		if err == nil && last.readAt != 0 {
 			err = p.session.SaveTableRead(ctx, last.readAt)
@@ -113,7 +121,9 @@ func (p *Parker) takeBatch(now time.Time) []*fetched {
 			// Very many rows may wait behind a marker, for example after a table was truncated and filled again. So these are read in
 			// parallel. Shortly after a failed read they are read one by one, because the link may be too slow for more.
 			together := q.ofMarkers() && kept.Parts == 0 && now.Sub(p.fetchAfter) > fetchTimeout
-			batch = append(batch, &fetched{kept: kept, requested: kept.isRequested(), tooLarge: kept.tooLarge, together: together})
+			batch = append(batch, &fetched{
+				kept: kept, requested: kept.isRequested(), commanded: kept.isCommanded(), tooLarge: kept.tooLarge, fault: kept.fault, together: together,
+			})
 			if kept.Marker {
 				break
 			}
@@ -195,6 +205,9 @@ func (f fetcher) fetch(ctx context.Context, batch []*fetched) error {
 		if item.err != nil && !bucket.IsUnpublishable(item.err) {
 			return item.err
 		}
+		if err := f.correct(ctx, reader, item); err != nil {
+			return err
+		}
 		incomplete := item.kept.Content.Incomplete()
 		if item.kept.Parts > 0 { // the bucket keeps the values in separate parts, so a later write of the entry need not repeat them
 			item.kept.Content = parking.Content{CommittedAt: item.kept.Content.CommittedAt}
@@ -266,6 +279,10 @@ func (p *Parker) release(batch []*fetched, err error, now time.Time) error {
 		sent++
 		r := f.row
 		r.Owner, r.Parked = f.kept, true
+		f.kept.corrected = f.correctedAt != 0
+		if f.kept.corrected {
+			r.Unpublishable = cmp.Or(r.Unpublishable, p.checkCorrected(f))
+		}
 		p.session.PublishOutOfOrder(r)
 	}
 	if sent > 0 {
@@ -331,6 +348,9 @@ func (p *Parker) finishResolve(kept *parkedRow, now time.Time) {
 	// 1. Remove the row. p.rows keeps a discarded row, and a released one that the slot may still send, so that IsParked skips them.
 	p.remove(kept)
 	p.count--
+	if p.byKey[kept.rowKey()] == kept {
+		delete(p.byKey, kept.rowKey())
+	}
 	mayBeResent := kept.Position.Compare(p.resentUpTo) <= 0
 	if kept.State == parking.Released && !mayBeResent {
 		delete(p.rows, kept.Name)
@@ -376,23 +396,16 @@ func (p *Parker) parkAgain(r *inflight.Row, now time.Time) bool {
 	switch q := kept.queue; {
 	case kept.needsRepair(r): // too large: the next read replaces it by the table row's present state, and later rows wait
 		kept.tooLarge = true
-		q.blocked = true
-		if !hasLeft {
-			p.cancelRelease(kept, nil, now)
-			break
-		}
-		p.write(kept.stateWrite, kept.Row, now, func(seq uint64, now time.Time) {
-			kept.Revision, kept.stateWrite = seq, nil
-			p.clearBusy(kept, now)
-		})
+		p.readAgain(kept, hasLeft, now)
+	case kept.needsCorrection(r):
+		kept.fault = why
+		p.readAgain(kept, hasLeft, now)
+	case kept.hasNewAggregate(r):
+		p.moveCorrected(kept, r, now)
+	case q.moving > 0: // it must not be stored while the bucket still has an earlier row in its queue
+		p.readAgain(kept, hasLeft, now)
 	case !instance.IsRefusedLookup(why) && kept.mustRegroup(own, why != nil): // a refusal is no fault of this row
-		kept.Aggregate = parking.AggregateOf(r.Pub.Aggregate)
-		kept.Late = r.Event.Late
-		kept.AggregateType, kept.AggregateID = string(r.Event.AggregateType), string(r.Event.AggregateID)
-		if own == nil {
-			own = p.newQueue(r.Outbox, kept.Aggregate, kept.Name)
-		}
-		p.regroup(kept, own, why, now)
+		p.regroup(kept, r, now)
 	case q.table && q.blocked: // an earlier row of the table's queue stays, so this one does too, with its entry unchanged
 		p.cancelRelease(kept, nil, now)
 	case q.blocked || why != nil:
@@ -402,6 +415,20 @@ func (p *Parker) parkAgain(r *inflight.Row, now time.Time) bool {
 	}
 	p.session.FinishRow(r)
 	return true
+}
+
+// readAgain ends the release of a busy row, but not its retry. So the next batch has it again, and the rows behind it wait for that. If
+// changed is set, its entry is stored first.
+func (p *Parker) readAgain(kept *parkedRow, changed bool, now time.Time) {
+	kept.queue.blocked = true
+	if !changed {
+		p.cancelRelease(kept, nil, now)
+		return
+	}
+	p.write(kept.stateWrite, kept.Row, now, func(seq uint64, now time.Time) {
+		kept.Revision, kept.stateWrite = seq, nil
+		p.clearBusy(kept, now)
+	})
 }
 
 // mustRegroup reports whether a row that is being released must move to the queue of its aggregate instead. The row may have been in the
@@ -436,23 +463,38 @@ func (p *Parker) cancelRelease(kept *parkedRow, why error, now time.Time) {
 	p.rewrite(kept, why, now, func(now time.Time) { p.clearBusy(kept, now) })
 }
 
-// regroup moves a busy row to the queue to. There it takes its place by the order in which the rows were first parked. The row moves
-// only when the bucket has stored its new entry. Until then it counts in to.writing, so that this queue cannot end or release later rows
-// without it. why is the reason for which the row cannot be published, or nil if it only has to wait.
-func (p *Parker) regroup(kept *parkedRow, to *parkedQueue, why error, now time.Time) {
+// regroup moves a busy row to the queue of its aggregate. r is the row as it was read. It stays parked there if it cannot be published,
+// and otherwise waits.
+func (p *Parker) regroup(kept *parkedRow, r *inflight.Row, now time.Time) {
+	to := p.beginMove(kept, r)
+	p.rewrite(kept, r.Unpublishable, now, func(now time.Time) { p.finishMove(kept, to, now) })
+}
+
+// beginMove gives a busy row the aggregate of r, and returns the queue of that aggregate. The caller writes the row's entry, and calls
+// finishMove when the bucket has stored it. Until then the row counts in the queue's writing, so that the queue cannot end without it.
+func (p *Parker) beginMove(kept *parkedRow, r *inflight.Row) (to *parkedQueue) {
+	kept.Aggregate = parking.AggregateOf(r.Pub.Aggregate)
+	kept.Late = r.Event.Late
+	kept.AggregateType, kept.AggregateID = string(r.Event.AggregateType), string(r.Event.AggregateID)
+	if to = p.ownQueue(r); to == nil {
+		to = p.newQueue(r.Outbox, kept.Aggregate, kept.Name)
+	}
 	to.writing++
 	if kept.Aggregate != "" { // use the aggregate's lane, so that the bucket stores this entry in order with its others
 		kept.stateWrite.Pub.Aggregate = append(kept.stateWrite.Pub.Aggregate[:0], kept.Aggregate...)
 	}
-	p.rewrite(kept, why, now, func(now time.Time) {
-		p.remove(kept)
-		p.clearBusy(kept, now)
-		kept.queue = to
-		to.rows = append(to.rows, kept)
-		slices.SortFunc(to.rows, func(a, b *parkedRow) int { return cmp.Compare(a.Queue, b.Queue) })
-		to.writing--
-		p.advanceQueue(to, now)
-	})
+	return to
+}
+
+// finishMove puts a busy row into the queue to. There it takes its place by the order in which the rows were first parked.
+func (p *Parker) finishMove(kept *parkedRow, to *parkedQueue, now time.Time) {
+	p.remove(kept)
+	p.clearBusy(kept, now)
+	kept.queue = to
+	to.rows = append(to.rows, kept)
+	slices.SortFunc(to.rows, func(a, b *parkedRow) int { return cmp.Compare(a.Queue, b.Queue) })
+	to.writing--
+	p.advanceQueue(to, now)
 }
 
 // rewrite stores a new entry for a row whose release has failed. The row becomes parked with the reason why, or waiting if why is nil.
@@ -460,9 +502,10 @@ func (p *Parker) regroup(kept *parkedRow, to *parkedQueue, why error, now time.T
 // The row is still busy then, so done must call clearBusy.
 func (p *Parker) rewrite(kept *parkedRow, why error, now time.Time, done func(now time.Time)) {
 	kept.State, kept.Reason = parking.Waiting, ""
+	kept.Remapped, kept.Unmapped = 0, errorpolicy.IsSchema(why)
 	refused := parking.RefusedBehindParked
 	if why != nil {
-		p.session.Log.Error("retry failed: the row stays parked", "error", parking.Readable(why.Error()), "row", kept.Name)
+		p.session.Log.Error("retry failed: the row stays parked", "error", parking.Readable(why.Error()), "row", kept.Name, "hint", parking.Hint)
 		kept.State, kept.Reason = parking.Parked, why.Error()
 		refused = kept.Reason
 	}

@@ -203,10 +203,10 @@ func (p *Parker) retryOrDiscard(a *activeRequest, now time.Time) {
 				a.Refused[i] = parking.RefusedAlready(as)
 			}
 			a.open--
-		case kept.busy || kept.request != nil:
+		case kept.busy || kept.isCommanded():
 			a.Refused[i] = "another request for it is in progress"
 			a.open--
-		case kept.Revision != ref.Revision:
+		case !kept.IsAsSeen(ref):
 			a.Refused[i] = parking.RefusedChanged
 			a.open--
 		case a.Action == parking.Retry:
@@ -230,7 +230,7 @@ func (p *Parker) retryOrDiscard(a *activeRequest, now time.Time) {
 // and is empty after a success. No answer is due if the row has no request, or if Load has started the retry without a command.
 func (p *Parker) recordResult(kept *parkedRow, refused string) {
 	a := kept.request
-	kept.follows, kept.tooLarge = false, false
+	kept.follows, kept.tooLarge, kept.fault = false, false, nil
 	kept.request = nil
 	if a == nil || a.revision == 0 {
 		return

@@ -127,14 +127,18 @@ func (s *Session) dispatchRows(now time.Time) {
 }
 
 // dispatch adds a row or a milestone to the tracker, and publishes, skips or parks the row. It returns false if the row
-// has to be parked and park.max_rows is reached. Nothing has changed then, and the caller must dispatch the same item
+// has to be parked and park.max_rows is reached. The row is not added then, and the caller must dispatch the same item
 // again before any later item. For a row of a published table the result is always true, because such a row can wait in
 // its table's own queue: see barrier.
 func (s *Session) dispatch(it inflight.Item, now time.Time) bool {
 	r := it.Row
+	if r != nil {
+		s.parker.Arrived(r, now)
+	}
 	switch {
 	case r == nil:
 		s.tracker.addMilestone(it.Milestone, it.LastCommit)
+		s.dispatched.Store(max(s.dispatched.Load(), uint64(it.Milestone)))
 	case r.Pub.Done || s.parker.IsParked(r):
 		stream := r.Pub.Stream
 		if !r.Pub.Done { // an earlier session has parked it
@@ -170,11 +174,10 @@ func (s *Session) retryBlocked(now time.Time) {
 			s.blocked = nil
 		}
 	}
-	wasFull := s.parkingFull
 	fullAtBarrier := s.admitWaiting(now)
-	s.parkingFull = fullAtBarrier || len(s.blocked) > 0
-	if s.parkingFull || wasFull {
-		s.Resources.ShowParkingFull(s.parkingFull)
+	full := fullAtBarrier || len(s.blocked) > 0
+	if wasFull := s.parkingFull.Swap(full); full || wasFull {
+		s.Resources.ShowParkingFull(full)
 	}
 }
 

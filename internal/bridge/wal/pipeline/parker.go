@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -14,6 +15,8 @@ import (
 type Parker interface {
 	// Load reads the parked rows. It is called before the first row of a session.
 	Load(ctx context.Context) error
+	// Arrived shows the Parker a row from the slot, before that is published, skipped or parked. A row may be shown several times.
+	Arrived(r *inflight.Row, now time.Time)
 	// IsParked reports whether a row that the slot sends again is parked already.
 	IsParked(r *inflight.Row) bool
 	// MustWait reports whether a row has to wait behind a parked one.
@@ -74,6 +77,14 @@ func (s *Session) IsStored(r *inflight.Row) bool {
 	s.transformer.Identify(r)
 	return s.transformer.SkipStored(r)
 }
+
+// HasDispatched reports whether Parker.Arrived has been shown every row that was committed before an LSN. Any goroutine may call it.
+func (s *Session) HasDispatched(upto decoder.LSN) bool {
+	return decoder.LSN(s.dispatched.Load()) >= upto
+}
+
+// IsParkingFull reports whether rows from the slot wait for room to be parked. Any goroutine may call it.
+func (s *Session) IsParkingFull() bool { return s.parkingFull.Load() }
 
 // Saved returns the last checkpoint that was written to NATS.
 func (s *Session) Saved() publish.Checkpoint { return s.saved }

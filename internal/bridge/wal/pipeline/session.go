@@ -6,6 +6,7 @@ import (
 	"errors"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
@@ -130,7 +131,9 @@ type Session struct {
 
 	barriers map[*source.Outbox]*barrier
 	// parkingFull is true while the session reports that there is no room to park rows.
-	parkingFull bool
+	parkingFull atomic.Bool
+	// dispatched is the highest milestone that dispatch has taken.
+	dispatched atomic.Uint64
 	// Discarded is called when a parked row of a table is discarded, and again by Parker.Load if no checkpoint was saved since.
 	Discarded func(table string)
 

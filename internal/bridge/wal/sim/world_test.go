@@ -219,6 +219,9 @@ func (w *world) start(fuse func(subject string) bool) {
 	// Each bridge gets a copy, because one that was killed may still read its own.
 	src, err := source.New(new(*w.config), log)
 	w.must(err)
+	src.Slot.Login = func(context.Context, string, func(string) error) error {
+		return errors.New("the simulation has no tables")
+	}
 	for i, table := range []*decoder.Relation{piers, buoys} {
 		w.must(src.SetShape(src.Tables[i], &changes.Shape{
 			Name: "public." + table.Name, OID: table.OID, Key: []int{0}, Published: []int{1}, Geometry: -1,
