@@ -1,7 +1,7 @@
 # The long suites, and the tests that need more than Go and the servers. The Makefile includes this file.
 
 .PHONY: mutants repeat long soak test-long test-long-race test-long-sim test-long-slow test-long-quick test-long-faults test-chart test-compose test-console
-.PHONY: screenshots test-gis test-release test-upgrade releases test-versions verify-large incidents recoveries together tenants departures retention retention-today routine
+.PHONY: screenshots test-gis test-release test-upgrade releases test-versions verify-large incidents recoveries together tenants departures corrections retention retention-today routine
 .PHONY: faults faults-each faults-commands chaos vulnerabilities cover fuzz
 
 mutants: servers ## plant bugs in the code that decides about rows, and check that a short test catches each (ONLY='maintain deletes')
@@ -21,7 +21,7 @@ part = $(shell printf '%s\n' $(1) | PART=$(PART) scripts/part.sh)
 # A selected package runs whole, so it must not see PART.
 LONG = PART= $(GOTEST) -timeout 45m
 # These have targets of their own, which run more of them than `make test-long` does.
-SUITES := ./test/faults ./test/chaos ./test/incidents ./test/recoveries ./test/together ./test/tenants ./test/retention ./test/upgrade
+SUITES := ./test/faults ./test/chaos ./test/incidents ./test/recoveries ./test/together ./test/tenants ./test/corrections ./test/retention ./test/upgrade
 # The race detector also watches the packages that run a bridge or a publisher in their own process.
 RACED = ./internal/ordered ./internal/bridge/relay ./internal/bridge/service ./internal/geo/features ./internal/operate/accept \
 	$(addprefix ./internal/bridge/wal/,parker start drift tablecopy) $(CONCURRENT)
@@ -120,6 +120,9 @@ tenants: programs $(POLLER_PATH) ## lock, alter and drop a few of many outboxes,
 departures: programs ## let tenants leave while the bridge runs, is down or is killed, with a slot and with polling (SEEDS=100 SEED=1 AT_ONCE=8 PROGRAM=path); logs of failures go to bin/tenants
 	TMPDIR=$$(scripts/tmpdir.sh) SEED=$(SEED) SEEDS=$(or $(SEEDS),100) PROGRAM=$(abspath $(PROGRAM)) \
 		LOGS=$(CURDIR)/bin/tenants TEST_PROGRAMS=$(CURDIR)/bin/test go test -count=1 -vet=off -timeout 120m -exec 'env GOMAXPROCS=$(PROCESSORS)' -parallel $(or $(AT_ONCE),8) -v -run Departure $(FLAGS) ./test/tenants
+
+corrections: programs ## correct, scrub or delete parked rows, and retry them among kills, with a slot and with polling (SEEDS=100 SEED=1 AT_ONCE=6 PROGRAM=path)
+	SEED=$(SEED) SEEDS=$(or $(SEEDS),100) PROGRAM=$(abspath $(PROGRAM)) $(GOTEST) -timeout 60m -parallel $(or $(AT_ONCE),6) -v $(FLAGS) ./test/corrections
 
 SINCE_030 := $(patsubst %,bin/released/%/tidegate,$(call releases_from,4))
 

@@ -85,6 +85,7 @@ SLOW := \
 	./test/owner \
 	./test/accounts \
 	./test/tenants \
+	./test/corrections \
 	./test/deliver \
 	./test/unattended \
 	./test/faults \
