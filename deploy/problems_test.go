@@ -40,6 +40,8 @@ func TestEveryProblemAndRestrictionFiresAnAlert(t *testing.T) {
 		switch o, has := own[name]; {
 		case s.method == "Report":
 			alert = `alertname="TidegateProblem",severity="critical"`
+		case name == health.ProblemStale:
+			alert = `alertname="TidegateStaleEvents",severity="critical"`
 		case has:
 			input, alert = append(input, object{"series": fmt.Sprintf(o.series, job), "values": "1x60"}), o.alert
 		}

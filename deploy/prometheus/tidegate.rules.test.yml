@@ -799,6 +799,26 @@ tests:
         alertname: TidegateRestricted
         exp_alerts: []
 
+  - name: a transaction updates the row that it has inserted
+    interval: 1m
+    input_series:
+      - series: 'tidegate_restriction{instance="a",job="tidegate",name="stale"}'
+        values: '_x5 1x30'
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: TidegateStaleEvents
+        exp_alerts: []
+      - eval_time: 5m
+        alertname: TidegateStaleEvents
+        exp_alerts:
+          - exp_labels: {job: tidegate, severity: critical}
+            exp_annotations:
+              summary: 'Events of tidegate lack an update that the inserting transaction has made; tidegate status names the row. Write each row once, or switch to polling'
+              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegatestaleevents
+      - eval_time: 30m
+        alertname: TidegateRestricted
+        exp_alerts: []
+
   - name: restrictions last
     interval: 1m
     input_series:

@@ -540,7 +540,7 @@ groups:
       # The restrictions that are left out have alerts of their own.
       - alert: TidegateRestricted
         expr: |
-          max by (namespace, job, name) (tidegate_restriction{name!~"parked|tables|restore"}) == 1
+          max by (namespace, job, name) (tidegate_restriction{name!~"parked|tables|restore|stale"}) == 1
             unless (max by (namespace, job, name) (tidegate_restriction{name="active"}) and on (namespace, job) tidegate:stop_explained:group)
         for: 15m
         labels: {severity: warning}
@@ -621,6 +621,15 @@ groups:
         annotations:
           summary: '{{ $value }} rows of {{ $labels.job }} are parked or wait behind a parked row: at park.max_rows (10000 by default) the bridge stops publishing'
           runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegaterowsparked-tidegateparkingnearlyfull
+
+      - alert: TidegateStaleEvents
+        expr: max by (namespace, job) (tidegate_restriction{name="stale"}) == 1
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            Events of {{ $labels.job }} lack an update that the inserting transaction has made; tidegate status names the row.
+            Write each row once, or switch to polling
+          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegatestaleevents
 
       - alert: TidegateRowsSkipped
         expr: max by (namespace, job) (tidegate_restriction{name="restore"}) == 1

@@ -108,6 +108,9 @@ func (w *Watch) restartLoop(a *alarm) {
 // rowsWait is critical with polling. With a slot, the rows of such an outbox are parked, and the others flow.
 func (w *Watch) rowsWait(a *alarm) { a.criticalIf(w.facts.Config.Polls() || a.found.IsGrave()) }
 
+// stale does not wait, because the events are wrong already.
+func (w *Watch) stale(a *alarm) { a.AtOnce = true }
+
 func (w *Watch) parked(a *alarm) {
 	most := w.facts.Config.Park.MaxRows
 	nearlyFull := float64(w.facts.Bridge.Parked) > parkingNearlyFull*float64(most)

@@ -49,6 +49,7 @@ var reports = map[string]report{
 	health.ProblemMark:       {title: "An outbox is stopped, because the column of its mark was replaced", kind: RowsWait, hint: asShown, needsWhy: true},
 	health.ProblemDropped:    {title: "An outbox was dropped, and is still configured", hint: asShown, needsWhy: true},
 	health.ProblemFeatures:   {title: "The feature table of an outbox is missing", hint: asShown, needsWhy: true},
+	health.ProblemStale:      {title: "Events are not published as they were committed", kind: Stale, hint: records.StaleHint},
 	health.ProblemRecord:     {title: "A record in NATS is damaged", hint: asShown, needsWhy: true},
 	health.ProblemGeometry:   {title: "Events are published without their geometry", hint: asShown, needsWhy: true},
 	health.ProblemCapture:    {title: captureTitle},
@@ -124,6 +125,11 @@ func restriction(p health.Problem) Finding {
 		found.Level = slotmonitor.Critical
 		found.Reasons = []string{"the active bridge makes no progress: " + p.Why}
 		found.Since = time.Time{}
+	}
+	if found.Kind == Stale {
+		found.Level = slotmonitor.Critical
+		found.Reasons = []string{p.Why + "; " + found.Hint}
+		found.chatTitle = found.Title + ": " + p.Why // it quotes no error
 	}
 	return found
 }

@@ -31,6 +31,7 @@ const (
 	Problem           Kind = "problem"
 	Restriction       Kind = "restriction"
 	RowsWait          Kind = "rows wait" // a restriction that keeps rows from being published
+	Stale             Kind = "stale"     // events lack an update that their own transaction has made
 	Parked            Kind = "parked"
 	Unsent            Kind = "unsent"
 	Table             Kind = "table"
@@ -131,6 +132,7 @@ var All = []Condition{
 	},
 
 	// Rows
+	{Kind: Stale, Severity: Critical, Rules: "StaleEvents", watch: (*Watch).stale, seen: byActiveBridge},
 	{
 		Kind: Parked, Severity: Varies, Rules: "RowsParked ParkingNearlyFull Standstill", find: (*Facts).parked,
 		watch: (*Watch).parked, seen: byActiveBridge,

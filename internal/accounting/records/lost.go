@@ -84,8 +84,8 @@ func (s Writer) BeginVerifiedAnew(ctx context.Context, table string) error {
 	return kvrecord.UnlessDamaged(s.ChangeVerified(ctx, table, Verified.Findings))
 }
 
-// Findings returns v without its progress. It keeps the missing, watched and lost rows, and the count of rows that were not compared. These
+// Findings returns v without its progress. It keeps the missing, watched, lost and stale rows, and the count of rows that were not compared. These
 // must still be reported when verification starts again.
 func (v Verified) Findings() Verified {
-	return Verified{Missing: v.Missing, Watched: v.Watched, Lost: v.Lost, Uncompared: v.Uncompared}
+	return Verified{Missing: v.Missing, Watched: v.Watched, Lost: v.Lost, Uncompared: v.Uncompared, Stale: v.Stale}
 }

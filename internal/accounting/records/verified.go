@@ -51,6 +51,9 @@ type Verified struct {
 
 	Uncompared Uncompared `json:"uncompared,omitzero"`
 
+	// Stale is written by package stale. A round keeps it unchanged.
+	Stale Stale `json:"stale,omitzero"`
+
 	Missing outboxsql.MissingRows `json:"missing,omitzero"`
 	// Watched lists unpublished rows, so that their deletion is noticed. Lost counts the rows that were deleted without a message, such as
 	// watched or missing ones. Package unsent writes both, and verification keeps them unchanged.

@@ -36,6 +36,8 @@ type Counter struct {
 	Uncounted []string
 	// Verified is set by Count: what continuous verification has recorded about each outbox. It is nil with polling.
 	Verified []records.Verification
+	// StaleRows is set by Count from the same records, by table. The entry of a record that cannot be read stays.
+	StaleRows map[string]records.Stale
 
 	// last holds the last count of each table, by its name. It is reported again while a new count would be too costly.
 	last     map[string]*counted
@@ -105,6 +107,9 @@ func (c *Counter) HasWork() bool {
 func (c *Counter) Count(ctx context.Context, sql *pgx.Conn, conn *publish.Conn) (all []slotmonitor.Unsent, err error) {
 	if c.last == nil {
 		c.last = map[string]*counted{}
+	}
+	if c.StaleRows == nil {
+		c.StaleRows = map[string]records.Stale{}
 	}
 	c.StaleUntil = 0
 	c.Skipped = nil
@@ -177,6 +182,7 @@ func (r *round) count(ctx context.Context, o *source.Outbox, last *counted) erro
 		}
 		if recordErr == nil {
 			last.lost = verified.Lost
+			r.StaleRows[o.Table.Name] = verified.Stale
 		}
 		r.Verified = append(r.Verified, r.verification(o, verified, recordErr))
 	}

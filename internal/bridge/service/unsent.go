@@ -59,6 +59,7 @@ func (s *Service) watchUnsent(ctx context.Context) {
 		if s.health.Readiness().Role != health.RoleActive || !counter.HasWork() {
 			found = nil
 			counter.Verified = nil
+			counter.StaleRows = nil
 			s.unsent.uncounted.Store(nil)
 		} else if sql, err := src.BorrowSQL(ctx, "unsent"); err != nil { // the session reports a server that is down
 			found = slotmonitor.Outdated(found)
@@ -78,6 +79,7 @@ func (s *Service) watchUnsent(ctx context.Context) {
 
 		s.metrics.Verified.Set(s.selfCheck.complete(counter.Verified))
 		s.showUnsent(ctx, before, found)
+		s.showStale(counter.StaleRows)
 		s.unsent.finish()
 	}
 }

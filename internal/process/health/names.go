@@ -18,7 +18,7 @@ const (
 )
 
 // The names of restrictions, which need attention although the bridge publishes. docs/alerts.md explains each. ProblemMapping, ProblemLock,
-// ProblemOutbox, ProblemDropped, ProblemFeatures, ProblemForeign, ProblemMark, ProblemGeometry and ProblemCopy may be followed by a space and the table or copy that they concern, and ProblemRecord is
+// ProblemOutbox, ProblemDropped, ProblemFeatures, ProblemForeign, ProblemMark, ProblemStale, ProblemGeometry and ProblemCopy may be followed by a space and the table or copy that they concern, and ProblemRecord is
 // followed by its key.
 const (
 	ProblemGap        = "gap"
@@ -33,7 +33,8 @@ const (
 	ProblemDropped    = "dropped"  // an outbox that a slot has published was dropped
 	ProblemFeatures   = "features" // the table of an outbox's features was dropped or, with a slot, renamed
 	ProblemForeign    = "foreign"
-	ProblemMark       = "mark" // the mark of a polled outbox is a new column, without the marks or the privilege of the former one
+	ProblemMark       = "mark"  // the mark of a polled outbox is a new column, without the marks or the privilege of the former one
+	ProblemStale      = "stale" // a row was updated by the transaction that inserted it, which a slot does not see
 	ProblemRecord     = "record"
 	ProblemGeometry   = "geometry"
 	ProblemCapture    = "capture"

@@ -8,6 +8,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/accounting/stale"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/metrics"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
@@ -102,6 +103,8 @@ type receiver struct {
 	pending []inflight.Item
 	// out is the queue to the transformer.
 	out *inflight.Queue
+	// sampler keeps some inserts, to find out whether their transactions have updated them. It may be nil.
+	sampler *stale.Sampler
 
 	// When reading pauses: see Full.
 
@@ -174,6 +177,7 @@ func (r *receiver) Handle(m *decoder.Message, _ decoder.LSN) error {
 
 // commit ends the open transaction, and adds a milestone at end, the LSN after its commit record.
 func (r *receiver) commit(end decoder.LSN) {
+	r.sampler.Commit(end)
 	r.pending = r.geometry.End(r.pending)
 	for _, d := range r.directChanges {
 		d.End(r.metrics.DirectChanges)
@@ -329,6 +333,9 @@ func (r *receiver) insert(m *decoder.Message) error {
 	at, isEvent, err := r.position(b)
 	if err != nil || !isEvent {
 		return err
+	}
+	if b.drift == nil { // before the filter, because an update can make a row match it
+		r.sampler.Insert(b.outbox, b.binding, b.complete(m.New), &r.begin)
 	}
 	if r.filters(b, m.New) {
 		return nil

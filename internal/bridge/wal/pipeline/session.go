@@ -197,6 +197,7 @@ func NewSession(b *instance.Resources, o Options) *Session {
 		directChanges: map[string]*features.DirectChanges{},
 		pool:          &b.Pool,
 		out:           s.in,
+		sampler:       b.Samples.Sampler(b.Source),
 		budget:        s.budget,
 		routed:        s.routed,
 		metrics:       b.Metrics,
