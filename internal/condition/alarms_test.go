@@ -196,3 +196,24 @@ func TestAStoppedOutboxIsCriticalAfterTheCriticalAge(t *testing.T) {
 		}
 	}
 }
+
+func TestAStaleRowIsCriticalEverywhereAndNamesBothCures(t *testing.T) {
+	f := healthyAt(0)
+	f.Bridge.Degraded = []health.Problem{{What: health.ProblemStale + " public.outbox", Why: `row "7" of public.outbox was updated`}}
+
+	shown := Shown(&f)
+	alerts, _ := new(Watch).Check(f)
+	if len(shown) != 1 || len(alerts) != 1 {
+		t.Fatalf("the console shows %v, and the monitor sends %v", shown, alerts)
+	}
+	if found := shown[0]; found.Level != slotmonitor.Critical || !found.IsGrave() || alerts[0].Level != alert.Critical || !alerts[0].AtOnce {
+		t.Errorf("want %v and %v to be critical at once", found, alerts[0])
+	}
+	for _, text := range []string{shown[0].Why + shown[0].Next(), shown[0].Reasons[0], alerts[0].Title + alerts[0].Next} {
+		for _, want := range []string{`"7" of public.outbox`, "write each row once", "polling"} {
+			if !strings.Contains(strings.ToLower(text), want) {
+				t.Errorf("%q lacks %q", text, want)
+			}
+		}
+	}
+}
