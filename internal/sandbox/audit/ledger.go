@@ -52,6 +52,7 @@ type entry struct {
 	sequence  uint64 // of its first message; 0 if there is none
 	aggregate uint32
 	left      bool // a message to its feature's previous place is stored
+	excused   bool // it rightly has no message
 }
 
 // Commit records a committed row: its message id, and the key of its aggregate from event.AggregateKey. The rows of an aggregate
@@ -163,12 +164,37 @@ func (l *Ledger) checkAggregate(row *entry, m Message) {
 	}
 }
 
+// Excuse keeps a row that rightly has no message from counting as missing. It reports whether that changes the count, and so belongs
+// after the last Store.
+func (l *Ledger) Excuse(id string) bool {
+	index, committed := l.byID[id]
+	if !committed || l.entries[index].sequence != 0 || l.entries[index].excused {
+		return false
+	}
+	l.entries[index].excused = true
+	return true
+}
+
+// Behind returns the ids of the later rows of a row's aggregate.
+func (l *Ledger) Behind(id string) (ids []string) {
+	index, committed := l.byID[id]
+	if !committed {
+		return nil
+	}
+	for _, row := range l.entries[index+1:] {
+		if row.aggregate == l.entries[index].aggregate {
+			ids = append(ids, row.id)
+		}
+	}
+	return ids
+}
+
 // Report returns the result for all rows and messages so far.
 func (l *Ledger) Report() Report {
 	report := l.report
 	report.Examples = append([]string(nil), report.Examples...)
 	for _, row := range l.entries {
-		if row.sequence == 0 {
+		if row.sequence == 0 && !row.excused {
 			report.Missing++
 			report.example("missing", "%s", row.id)
 		}

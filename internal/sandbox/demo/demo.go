@@ -112,7 +112,7 @@ func (o Options) play(ctx context.Context, e *environment) (*Summary, error) {
 		return nil, err
 	}
 
-	summary, err := compare(context.WithoutCancel(ctx), e)
+	summary, err := compare(context.WithoutCancel(ctx), e, bridge.cfg.Polls())
 	if err != nil {
 		return nil, err
 	}

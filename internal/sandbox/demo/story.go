@@ -170,7 +170,7 @@ func (s *story) audit(ctx context.Context) (*Summary, error) {
 
 	s.begin("The audit")
 	s.narrate("It compares every row with the whole stream, without the bridge's code.")
-	summary, err := compare(ctx, s.env)
+	summary, err := compare(ctx, s.env, s.cfg.Polls())
 	if err != nil {
 		return nil, err
 	}

@@ -19,6 +19,8 @@ type Summary struct {
 	Committed  int `json:"committed"`
 	Published  int `json:"published"`
 	RolledBack int `json:"rolled_back"`
+	Parked     int `json:"parked,omitempty"` // with the rows that wait behind them
+	Discarded  int `json:"discarded,omitempty"`
 	Missing    int `json:"missing"`
 	Unexpected int `json:"unexpected"` // messages of rows that were never committed
 	Duplicates int `json:"duplicates"`
@@ -75,13 +77,23 @@ func (m Milliseconds) String() string { return fmt.Sprintf("%.1f ms", time.Durat
 func (s *Summary) print(w io.Writer) error {
 	out, _, _ := screen.New(w, w)
 	out.Exact(screen.Plain, "", "") // after the events
-	if s.auditError() == nil {
+	switch {
+	case s.auditError() != nil:
+	case s.Parked+s.Discarded > 0:
+		out.Verdict(screen.Good, "", "Every committed row is stored once and in order, or is parked or discarded.")
+	default:
 		out.Verdict(screen.Good, "", "Every committed row is stored once, in order.")
 	}
 	var facts screen.Facts
 	facts.Add("committed", "%s", units.Count(s.Committed, "outbox row", "outbox rows"))
 	facts.Add("published", "%s", units.Count(s.Published, "message", "messages"))
 	facts.Add("rolled back", "%s, on purpose", units.Rows(s.RolledBack))
+	if s.Parked > 0 {
+		facts.Add("parked or waiting", "%s", units.Rows(s.Parked))
+	}
+	if s.Discarded > 0 {
+		facts.Add("discarded", "%s", units.Rows(s.Discarded))
+	}
 	for _, c := range s.faults() {
 		facts.Add(c.name, "%d", c.count)
 	}
@@ -124,7 +136,7 @@ func (s *Summary) faults() []fault {
 	}
 }
 
-// auditError returns nil if the stream holds every committed row once and in order, and nothing else.
+// auditError returns nil if the stream holds every committed row once and in order, and nothing else. Parked and discarded rows are no fault.
 func (s *Summary) auditError() error {
 	var wrong []string
 	for _, f := range s.faults() {
