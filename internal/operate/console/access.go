@@ -13,8 +13,8 @@ import (
 const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; font-src 'self'; " +
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
 
-// allow passes on the requests of the operator's own page. A web page on another site cannot read answers or cause actions: it has no
-// cookie, and its requests have another Origin, or another Host if its name resolves to this machine (DNS rebinding).
+// allow passes on the requests of the operator's own page. A web page on another site can link to that page, but cannot read answers or cause
+// actions: only its links carry the cookie, and its requests have another Origin, or another Host if its name resolves to this machine (DNS rebinding).
 // A GET with the token in its URL is not passed on: it gets the cookie, and is redirected to a URL without the token.
 func (s *Server) allow(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -29,7 +29,8 @@ func (s *Server) allow(next http.Handler) http.Handler {
 		case !s.isOrigin(r):
 			http.Error(w, "This request comes from another page.", http.StatusForbidden)
 		case r.Method == http.MethodGet && s.isToken(token):
-			http.SetCookie(w, &http.Cookie{Name: s.cookie(), Value: token, Path: s.Prefix + "/", HttpOnly: true, SameSite: http.SameSiteStrictMode})
+			// A browser would withhold a strict cookie after the redirect, if the address was clicked in a page of another site.
+			http.SetCookie(w, &http.Cookie{Name: s.cookie(), Value: token, Path: s.Prefix + "/", HttpOnly: true, SameSite: http.SameSiteLaxMode})
 			to := "./"
 			if s.Prefix != "" && r.URL.Path == s.Prefix {
 				to = path.Base(s.Prefix) + "/"
@@ -52,6 +53,11 @@ func (s *Server) prefixOf(path string) string {
 	return ""
 }
 
+// isPage reports whether a path is that of the page itself.
+func (s *Server) isPage(path string) bool {
+	return path == "/" || strings.TrimSuffix(path, "/") == s.Prefix
+}
+
 func (s *Server) cookie() string { return "tidegate-console-" + s.port }
 
 func (s *Server) isToken(text string) bool {
@@ -71,7 +77,11 @@ func (s *Server) isHost(host string) bool {
 }
 
 // isOrigin reports whether a request was sent by a page of this server, or by no page. An action must come from a page.
+// Another page may only link to this one.
 func (s *Server) isOrigin(r *http.Request) bool {
+	if site := r.Header.Get("Sec-Fetch-Site"); site == "cross-site" || site == "same-site" {
+		return r.Method == http.MethodGet && r.Header.Get("Sec-Fetch-Dest") == "document" && s.isPage(r.URL.Path)
+	}
 	if origin := r.Header.Get("Origin"); origin != "" {
 		u, err := url.Parse(origin)
 		return err == nil && u.Host != "" && (u.Host == r.Host || u.Host == s.Host)
