@@ -112,7 +112,7 @@ func (s *Server) event(r *http.Request) (any, error) {
 		return nil, refuse(http.StatusBadRequest, "read event %s of stream %q: not a sequence of a configured stream", r.FormValue("seq"), name)
 	}
 
-	conn, err := s.nats.get(r.Context())
+	conn, err := s.nats.answering(r.Context())
 	if err != nil {
 		return nil, err
 	}
@@ -197,7 +197,7 @@ func (s *Server) aggregate(r *http.Request) (any, error) {
 
 // rows returns the parked rows in all states.
 func (s *Server) rows(ctx context.Context) (*publish.Conn, []*parking.Row, error) {
-	conn, err := s.nats.get(ctx)
+	conn, err := s.nats.answering(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -208,21 +208,20 @@ func (s *Server) rows(ctx context.Context) (*publish.Conn, []*parking.Row, error
 // maxRows is how many parked rows are listed.
 const maxRows = 500
 
-// parked lists the unresolved rows that contain the search text in any column.
+// parked lists the unresolved rows that match a search.
 func (s *Server) parked(r *http.Request) (any, error) {
 	_, rows, err := s.rows(r.Context())
 	if err != nil {
 		return nil, err
 	}
 	count := map[parking.State]int{}
-	search := strings.ToLower(r.FormValue("search"))
+	search := strings.ToLower(strings.TrimSpace(r.FormValue("search")))
 	var found []*parking.Row
 	for _, row := range rows {
 		if count[row.State]++; !row.State.Unresolved() {
 			continue
 		}
-		text := strings.Join([]string{row.Table + ":" + row.ID, row.AggregateType + "/" + row.AggregateID, row.EventType, parking.Readable(row.Reason), string(row.State), fmt.Sprint(row.Queue)}, "\n")
-		if strings.Contains(strings.ToLower(text), search) {
+		if matches(row, search) {
 			found = append(found, row)
 		}
 	}
@@ -234,6 +233,25 @@ func (s *Server) parked(r *http.Request) (any, error) {
 	return map[string]any{
 		"rows": shown, "total": total, "parked": count[parking.Parked], "waiting": count[parking.Waiting],
 	}, nil
+}
+
+// matches reports whether a column of a row contains a text, which is in lower case. A text of the form type/id must be the whole
+// aggregate, so that order/2 does not find order/265.
+func matches(row *parking.Row, search string) bool {
+	aggregate := strings.ToLower(row.AggregateType + "/" + row.AggregateID)
+	columns := []string{row.Table + ":" + row.ID, row.EventType, parking.Readable(row.Reason), string(row.State), fmt.Sprint(row.Queue)}
+	if kind, id, _ := strings.Cut(search, "/"); kind == "" || id == "" {
+		columns = append(columns, aggregate)
+	}
+	return aggregate == search || strings.Contains(strings.ToLower(strings.Join(columns, "\n")), search)
+}
+
+// maxValue is how many characters of a parked value are shown.
+const maxValue = 2000
+
+type parkedRowJSON struct {
+	*render.RowContent
+	Truncated bool `json:"truncated"` // a value has more than maxValue characters
 }
 
 // parkedRow returns a parked row with its values.
@@ -257,10 +275,21 @@ func (s *Server) parkedRow(r *http.Request) (any, error) {
 	if row == nil {
 		return nil, refuse(http.StatusNotFound, "read parked row %s: not found", r.PathValue("id"))
 	}
-	out := render.Content(row, first)
-	if s.NoPayloads {
-		for i := range out.Columns {
-			out.Columns[i].Value, out.Columns[i].Base64 = nil, ""
+	out := parkedRowJSON{RowContent: render.Content(row, first)}
+	out.Reason = parking.Readable(row.Short(row.Reason))
+	cut := func(text *string) {
+		shown := short.Text(*text, maxValue)
+		out.Truncated = out.Truncated || shown != *text
+		*text = shown
+	}
+	for i := range out.Columns {
+		switch column := &out.Columns[i]; {
+		case s.NoPayloads:
+			column.Value, column.Base64 = nil, ""
+		case column.Value != nil:
+			cut(column.Value)
+		default:
+			cut(&column.Base64)
 		}
 	}
 	return out, nil

@@ -20,7 +20,7 @@ type pages struct {
 	open   map[chan []byte]bool
 	stop   context.CancelFunc // ends the readers; nil while no page is open
 	status []byte             // the last status message; it and recent are for a page that is opened later
-	recent []*Event
+	recent batch
 	closed bool
 
 	history history // it is kept when the last page leaves
@@ -47,8 +47,8 @@ func (p *pages) join(start func() context.CancelFunc) chan []byte {
 	if p.status != nil {
 		page <- p.status
 	}
-	if len(p.recent) > 0 {
-		page <- message("events", batch{Events: p.recent})
+	if len(p.recent.Events) > 0 {
+		page <- message("events", p.recent)
 	}
 	p.open[page] = true
 	return page
@@ -61,7 +61,7 @@ func (p *pages) leave(page chan []byte) {
 	delete(p.open, page)
 	if len(p.open) == 0 && p.stop != nil {
 		p.stop()
-		p.stop, p.status, p.recent = nil, nil, nil
+		p.stop, p.status, p.recent = nil, nil, batch{}
 	}
 }
 
@@ -208,7 +208,7 @@ const (
 // read starts the readers, whose messages all pages share. The result stops them.
 func (s *Server) read() context.CancelFunc {
 	ctx, stop := context.WithCancel(context.Background())
-	t := &tail{Server: s, seen: map[string]uint64{}}
+	t := &tail{Server: s, seen: map[string]place{}}
 	s.work.Go(func() {
 		every(ctx, statusEvery, func() {
 			st := s.status(ctx, t)
@@ -222,7 +222,9 @@ func (s *Server) read() context.CancelFunc {
 	s.work.Go(func() {
 		every(ctx, eventsEvery, func() {
 			if b := t.next(ctx); b != nil {
-				s.pages.send(ctx, message("events", b), func() { s.pages.recent = newest(append(s.pages.recent, b.Events...), firstEvents) })
+				s.pages.send(ctx, message("events", b), func() {
+					s.pages.recent = batch{Events: newest(append(s.pages.recent.Events, b.Events...), firstEvents), Rate: b.Rate}
+				})
 			}
 		})
 	})

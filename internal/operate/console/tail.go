@@ -36,6 +36,8 @@ type Event struct {
 	Left          bool       `json:"left"`
 	Point         *point     `json:"point"`
 	Previous      *point     `json:"previous"`
+	// After is a sequence before Seq. No event of the source lies between the two, so a page can tell where it lacks events.
+	After uint64 `json:"after,omitzero"`
 }
 
 type point [2]float64 // longitude and latitude
@@ -51,7 +53,7 @@ type batch struct {
 // grow with the number of events.
 type tail struct {
 	*Server
-	seen   map[string]uint64 // by stream: the last sequence when it was last read
+	seen   map[string]place // by stream
 	counts []count
 	rate   float64 // as it was last sent
 	rare   trickle
@@ -60,6 +62,12 @@ type tail struct {
 	latency []latency
 
 	postgres string // version of the server; only the goroutine that reads the status uses it
+}
+
+// place is how far a stream was read.
+type place struct {
+	last  uint64 // the stream's last sequence at that time
+	after uint64 // Event.After of the next event, unless messages are left unread before it
 }
 
 const (
@@ -90,25 +98,30 @@ func (t *tail) next(ctx context.Context) *batch {
 		if err != nil {
 			continue // the status shows why
 		}
-		last, known := t.seen[st.Name]
-		from := last
-		if !known || state.LastSeq < last { // the first look, or the stream was created again
+		at, known := t.seen[st.Name]
+		from := at.last
+		if !known || state.LastSeq < at.last { // the first look, or the stream was created again
 			from = state.LastSeq - min(state.LastSeq, firstEvents)
 		} else {
-			stored += state.LastSeq - last
+			stored += state.LastSeq - at.last
 		}
-		events, skipped, err := t.read(ctx, conn, st.Name, max(from, max(state.FirstSeq, 1)-1), state.LastSeq, limit)
+		from = max(from, max(state.FirstSeq, 1)-1)
+		events, skipped, err := t.read(ctx, conn, st.Name, from, state.LastSeq, limit)
 		if err != nil {
 			continue
 		}
-		t.seen[st.Name] = state.LastSeq
+		if from+skipped != at.last {
+			at.after = from + skipped
+		}
 		for _, e := range events {
+			e.After, at.after = at.after, e.Seq
 			if known {
 				t.rare.add(time.Now()) // the server's clock may differ
 			} else {
 				t.rare.add(e.StoredAt)
 			}
 		}
+		t.seen[st.Name] = place{last: state.LastSeq, after: at.after}
 		b.Events, b.Skipped = append(b.Events, events...), b.Skipped+skipped
 	}
 

@@ -1,22 +1,22 @@
 // Tests of src/lists.js. TestListsOfThePageKeepTheOrderOfTheStreams runs them.
 import assert from "node:assert/strict";
 import test from "node:test";
-import { follow, remember } from "./src/lists.js";
+import { follow, keyOf, newTail, remember } from "./src/lists.js";
 
 // newPage returns the lists of a page. receive reports whether the view has left events out.
-function newPage() {
+function newPage(matches = () => true) {
   const recent = { events: [], features: [] };
-  const tail = { seen: [], list: [] };
+  const tail = newTail();
   const receive = (events) => {
     remember(recent, structuredClone(events));
-    return follow(tail, recent.events, () => true);
+    return follow(tail, recent.events, matches);
   };
   return { recent, tail, receive };
 }
 
 // eventAt returns an event with its time as Go writes it, without zeros at the end. n is its place in the true order.
 function eventAt(n, ms, stream, seq, more) {
-  return { n, stream, seq, stored_at: new Date(ms).toISOString().replace(/\.?0*Z/, "Z"), point: [13, 52], ...more };
+  return { n, stream, seq, after: seq - 1, stored_at: new Date(ms).toISOString().replace(/\.?0*Z/, "Z"), point: [13, 52], ...more };
 }
 
 const numbers = (list) => list.map((e) => e.n);
@@ -48,6 +48,11 @@ test("drawn arrivals, with samples and reconnects, leave each list in order", ()
       assert.deepEqual(numbers(tail.list), newest(bursts ? new Set(numbers(tail.list)) : sent, 200), `seed ${seed}`);
       assert.equal(tail.list[0].n, stored.length - 1, `seed ${seed}`);
       assert.ok(bursts || !cut, `seed ${seed}: called a sample`);
+      for (const e of tail.list) {
+        const previous = tail.list.find((other) => other.stream === e.stream && other.seq < e.seq);
+        const lacking = previous ? e.seq - previous.seq - 1 : 0;
+        assert.equal(tail.gaps.get(keyOf(e)) ?? 0, lacking, `seed ${seed}: the gap below ${keyOf(e)}`);
+      }
     }
   }
 });
@@ -57,6 +62,21 @@ test("the events of a recreated stream replace those with their sequences", () =
   receive([eventAt(1, 10, "A", 1), eventAt(2, 20, "B", 1), eventAt(3, 30, "A", 2)]);
   receive([eventAt(4, 40, "A", 1)]);
   for (const list of [recent.events, recent.features, tail.list]) assert.deepEqual(numbers(list), [4, 2]);
+});
+
+test("events that do not match, and messages of others, are no gap", () => {
+  const { tail, receive } = newPage((e) => e.n !== 2);
+  receive([eventAt(1, 10, "A", 1), eventAt(2, 20, "A", 2), eventAt(3, 30, "A", 7, { after: 2 })]);
+  receive([eventAt(4, 40, "A", 10)]);
+  assert.deepEqual([...tail.gaps], [["A/10", 2]]);
+});
+
+test("a recreated stream has gaps of its own", () => {
+  const { tail, receive } = newPage();
+  receive([eventAt(1, 10, "A", 9, { after: 0 })]);
+  receive([eventAt(2, 20, "A", 1)]);
+  receive([eventAt(3, 30, "A", 5)]);
+  assert.deepEqual([...tail.gaps], [["A/5", 3]]);
 });
 
 test("a clock that goes back does not change the order of a stream", () => {
@@ -77,5 +97,5 @@ test("a row that arrives after its truncation is not on the map", () => {
 test("a view that opens on many events does not call itself a sample", () => {
   const events = Array.from({ length: 300 }, (_, i) => eventAt(300 - i, 300 - i, "A", 300 - i));
   const all = () => true;
-  assert.equal(follow({ seen: [], list: [] }, events, all), false);
+  assert.equal(follow(newTail(), events, all), false);
 });

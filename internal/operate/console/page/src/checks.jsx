@@ -1,8 +1,8 @@
 // Checks runs tidegate doctor, and lists its findings, the worst first.
-import { useState } from "preact/hooks";
+import { useAnswer } from "./answer.tsx";
 import { post } from "./api.js";
 import { plural, time } from "./format.js";
-import { Failure, Fixes, Level, useLoad } from "./parts.jsx";
+import { Failure, Fixes, Level } from "./parts.jsx";
 
 const groups = [
   ["fail", "Must be fixed", "The bridge would not start, would stop, or would do harm."],
@@ -13,16 +13,17 @@ const groups = [
 
 let last; // the result stays when another view is opened
 
+async function runChecks(signal) {
+  const { findings } = await post("api/checks", {}, signal);
+  return { findings, at: new Date().toISOString() };
+}
+
 export function Checks() {
-  const [run, again] = useState(0);
-  const { data, error, loading } = useLoad(
-    async (signal) => {
-      if (run === 0 && last) return last;
-      const { findings } = await post("api/checks", {}, signal);
-      return (last = { findings, at: new Date().toISOString() });
-    },
-    [run],
-  );
+  const { data, error, loading, again } = useAnswer(async (signal) => (last ??= await runChecks(signal)), []);
+  const runAgain = () => {
+    last = null;
+    again();
+  };
   const of = (level) => (data?.findings ?? []).filter((finding) => finding.level === level);
   const failed = of("fail").length;
   const risky = of("warn").length;
@@ -43,7 +44,7 @@ export function Checks() {
                   : "No problem found"}
         </h1>
         {data && <span class="muted">checked at {time(data.at)}</span>}
-        <button type="button" disabled={loading} onClick={() => again(run + 1)}>
+        <button type="button" disabled={loading} onClick={runAgain}>
           Run again
         </button>
         <span class="muted">The checks change nothing.</span>

@@ -1,10 +1,13 @@
 // Details of one event, and what happened to one row.
+import { useEffect, useMemo } from "preact/hooks";
+import { Answered, useAnswer } from "./answer.tsx";
 import { get } from "./api.js";
 import { Fates } from "./consumers.tsx";
 import { bytes, millis } from "./format.js";
-import { History, isAggregate } from "./history.jsx";
-import { live } from "./live.js";
-import { Copy, Failure, Fields, Level, Time, useLoad } from "./parts.jsx";
+import { aggregate, History, isAggregate, looking } from "./history.jsx";
+import { indented } from "./json.ts";
+import { live, newsOf } from "./live.js";
+import { Copy, Failure, Fields, Level, Time } from "./parts.jsx";
 import { link } from "./route.js";
 
 const markers = {
@@ -13,20 +16,18 @@ const markers = {
   snapshot_end: "the snapshot is complete: rows without a message since it began no longer exist",
 };
 
-// EventDetail shows the message that is stored at a sequence of a stream, named as STREAM/SEQUENCE.
+// EventDetail shows the message that is stored at a sequence of a stream, named as STREAM/SEQUENCE. A stored message does not change, so it has no date.
 export function EventDetail({ name, onGeometry }) {
   const cut = name.lastIndexOf("/");
   const query = { stream: name.slice(0, cut), seq: name.slice(cut + 1) };
-  const { data, error, loading } = useLoad(
-    async (signal) => {
-      const answer = await get("api/event", query, signal);
-      onGeometry?.(answer.geometry);
-      return answer;
-    },
-    [name],
-  );
+  const { data, error } = useAnswer((signal) => get("api/event", query, signal), [name]);
+  const body = useMemo(() => data?.body != null && highlight(indented(data.body)), [data]);
+  useEffect(() => {
+    onGeometry?.(data?.geometry);
+    return () => onGeometry?.(null);
+  }, [data]);
   if (error) return <Failure error={error} />;
-  if (!data) return <p class="empty">{loading && "Loading…"}</p>;
+  if (!data) return <p class="empty">Loading…</p>;
   const e = data.event;
   const took = e.committed_at && e.stored_at ? Date.parse(e.stored_at) - Date.parse(e.committed_at) : null;
   return (
@@ -62,7 +63,7 @@ export function EventDetail({ name, onGeometry }) {
         <header>
           <h3>Body</h3>
           <span class="muted">{bytes(e.size)}</span>
-          {data.body && <Copy text={pretty(data.body)} what="the body" />}
+          {data.body && <Copy text={data.body} what="the body" />}
         </header>
         {data.body == null ? (
           <p class="muted">
@@ -71,9 +72,9 @@ export function EventDetail({ name, onGeometry }) {
               : "The body is empty or not text."}
           </p>
         ) : (
-          <pre tabIndex="0">{highlight(pretty(data.body))}</pre>
+          <pre tabIndex="0">{body}</pre>
         )}
-        {data.truncated && <p class="muted">Only the first 256 KiB are shown.</p>}
+        {data.truncated && <p class="muted">Only the first 256 KiB are shown and copied.</p>}
       </section>
       <section>
         <h3>Headers</h3>
@@ -82,8 +83,6 @@ export function EventDetail({ name, onGeometry }) {
     </>
   );
 }
-
-export const aggregate = (e) => [e.aggregate_type, e.aggregate_id].filter(Boolean).join("/");
 
 function Headers({ headers }) {
   return (
@@ -98,14 +97,6 @@ function Headers({ headers }) {
       </tbody>
     </table>
   );
-}
-
-function pretty(text) {
-  try {
-    return /\d{16}/.test(text) ? text : JSON.stringify(JSON.parse(text), null, 2); // parsing would round long numbers
-  } catch {
-    return text;
-  }
 }
 
 const token = /("(?:[^"\\]|\\.)*")(\s*:)?|-?\b\d[\d.eE+-]*\b|\b(?:true|false|null)\b/g;
@@ -142,17 +133,25 @@ const states = {
 
 // Explain shows what happened to a row, named as schema.table:id. brief leaves out what the event next to it shows.
 export function Explain({ id, brief }) {
-  const { data: x, error, loading } = useLoad((signal) => get("api/explain", { id }, signal), [id]);
+  const answer = useAnswer((signal) => get("api/explain", { id }, signal), [id], { news: newsOf((e) => e.id === id) });
   const table = live.hello?.outboxes?.find((o) => id.startsWith(`${o.table}:`))?.table;
   const text = table && id.slice(table.length + 1);
-  const noRow = error?.status === 400 || x?.state === "nowhere";
+  const noRow = answer.error?.status === 400 || answer.data?.state === "nowhere";
   if (noRow && !brief && isAggregate(text)) return <History name={text} />;
-  if (error) return <Failure error={error} />;
-  if (!x) return <p class="empty">{loading && "Looking in the table, the stream and the parked rows…"}</p>;
-  const [level, answer] = states[x.state] ?? ["unknown", x.state];
   return (
     <section class="explain">
       {brief && <h3>What became of the row</h3>}
+      <Answered answer={answer} waiting={looking}>
+        {(x) => <Explanation x={x} brief={brief} />}
+      </Answered>
+    </section>
+  );
+}
+
+function Explanation({ x, brief }) {
+  const [level, answer] = states[x.state] ?? ["unknown", x.state];
+  return (
+    <>
       <p class="answer">
         <Level level={level} /> <strong>{answer}</strong>
       </p>
@@ -205,6 +204,6 @@ export function Explain({ id, brief }) {
           {note}
         </p>
       ))}
-    </section>
+    </>
   );
 }

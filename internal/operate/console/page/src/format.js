@@ -58,13 +58,15 @@ const clock = new Intl.DateTimeFormat("en-GB", { hour: "2-digit", minute: "2-dig
 const minutes = new Intl.DateTimeFormat("en-GB", { hour: "2-digit", minute: "2-digit" });
 const day = new Intl.DateTimeFormat("en-GB", { day: "numeric", month: "short" });
 
+export const isToday = (value) => new Date(value).toDateString() === new Date().toDateString();
+
 // time returns the time of day in the reader's zone, with the day if it is not today.
 export function time(value, { seconds = true } = {}) {
   if (!value) return unknown;
   const at = new Date(value);
   if (isNaN(at)) return String(value);
   const text = (seconds ? clock : minutes).format(at);
-  return at.toDateString() === new Date().toDateString() ? text : `${day.format(at)}, ${text}`;
+  return isToday(at) ? text : `${day.format(at)}, ${text}`;
 }
 
 export function utc(value) {

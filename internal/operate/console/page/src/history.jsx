@@ -1,27 +1,33 @@
 // What happened to the events of one aggregate, and what was not searched.
+import { Answered, useAnswer } from "./answer.tsx";
 import { get } from "./api.js";
 import { Fates } from "./consumers.tsx";
 import { plural } from "./format.js";
-import { Failure, Level, Time, useLoad } from "./parts.jsx";
+import { newsOf } from "./live.js";
+import { Level, Time } from "./parts.jsx";
 import { link } from "./route.js";
 
 const levels = { published: "ok", waiting: "warn", parked: "bad", discarded: "bad" };
-const typingPause = 600; // ms; a search may scan the table, so not every key starts one
+
+export const looking = "Looking in the table, the stream and the parked rows…";
+
+export const aggregate = (e) => [e.aggregate_type, e.aggregate_id].filter(Boolean).join("/");
 
 // isAggregate reports whether a text has the form type/id.
 export const isAggregate = (text = "") => /^[^/]+\/./.test(text);
 
 // History lists the events of an aggregate, named as type/id.
 export function History({ name }) {
-  const { data, error, loading } = useLoad(
-    async (signal) => {
-      await new Promise((done) => setTimeout(done, typingPause));
-      return get("api/aggregate", { name }, signal);
-    },
-    [name],
+  const news = newsOf((e) => aggregate(e) === name);
+  const answer = useAnswer((signal) => get("api/aggregate", { name }, signal), [name], { news, typed: true });
+  return (
+    <Answered answer={answer} waiting={looking}>
+      {(data) => <Steps name={name} data={data} />}
+    </Answered>
   );
-  if (loading) return <p class="empty">Looking in the table, the stream and the parked rows…</p>;
-  if (error) return <Failure error={error} />;
+}
+
+function Steps({ name, data }) {
   return (
     <>
       <p class="answer">

@@ -46,13 +46,50 @@ export function remember(recent, events) {
   return fresh.length;
 }
 
+// A run is a part of a stream, from after to seq, in which a list lacks no event that matches. An event is a run too.
+const maxRuns = 1000;
+
+// joined returns the newest runs, with those that touch as one.
+function joined(runs, events) {
+  const kept = runs.filter((run) => !events.some((e) => isGone(run, e)));
+  const added = events.map(({ stream, after = 0, seq, stored_at }) => ({ stream, after, seq, stored_at }));
+  const all = [];
+  for (const run of [...kept, ...added].sort((a, b) => a.stream.localeCompare(b.stream) || a.after - b.after)) {
+    const last = all.at(-1);
+    if (last?.stream !== run.stream || last.seq < run.after) all.push(run);
+    else if (last.seq < run.seq) all[all.length - 1] = { ...run, after: last.after };
+  }
+  return inOrder(all).slice(0, maxRuns);
+}
+
+// gapsIn returns, by an event's key, how many events the list may lack between that one and the previous one of its stream.
+function gapsIn(list, runs) {
+  const gaps = new Map();
+  const previous = new Map();
+  for (const e of [...list].reverse()) {
+    const from = previous.get(e.stream) ?? e.seq;
+    const overlap = (run) => (run.stream === e.stream ? Math.max(0, Math.min(run.seq, e.seq) - Math.max(run.after, from)) : 0);
+    const lacking = runs.reduce((rest, run) => rest - overlap(run), e.seq - from);
+    if (lacking > 0) gaps.set(keyOf(e), lacking);
+    previous.set(e.stream, e.seq);
+  }
+  return gaps;
+}
+
+export const newTail = () => ({ seen: [], list: [], runs: [], gaps: new Map() });
+
 // follow adds to tail.list the events that match, and that were not in tail.seen. So one that has left the list, or was left out, does not return.
-// It reports whether it has left any out.
+// It reports whether it has left any out. tail.gaps says where it or the server has done so.
 export function follow(tail, events, matches) {
-  const fresh = unknownTo(tail.seen, events).filter(matches);
+  const fresh = unknownTo(tail.seen, events);
+  const matching = fresh.filter(matches);
   const most = tail.list.length ? newRows : shownRows;
-  const cut = tail.seen.length > 0 && fresh.length > most; // the first look fills the list with the past
-  tail.list = merged(tail.list, fresh.slice(0, most), shownRows);
+  const leftOut = new Set(matching.slice(most));
+  const examined = fresh.filter((e) => !leftOut.has(e));
+  const cut = tail.seen.length > 0 && leftOut.size > 0; // the first look fills the list with the past
+  tail.list = merged(tail.list, matching.slice(0, most), shownRows);
+  tail.runs = joined(tail.runs, examined);
+  tail.gaps = gapsIn(tail.list, tail.runs);
   tail.seen = events;
   return cut;
 }

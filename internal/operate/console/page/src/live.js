@@ -1,9 +1,9 @@
-// The live connection: one EventSource for all views, what it has sent lately, and the hook that renders it.
+// What the server has sent lately, and the hook that renders it.
 import { useEffect, useState } from "preact/hooks";
+import { openFeed } from "./feed.ts";
 import { remember } from "./lists.js";
 
 const historySpan = 3600_000; // ms, as in history.go
-const silence = 15_000; // ms; the server sends a status every 2 s, or up to 8 s apart while PostgreSQL or NATS do not answer
 
 export const live = {
   hello: null,
@@ -55,6 +55,15 @@ export function outage() {
   return level === "bad" ? `Needs attention: ${title}` : null;
 }
 
+// situation returns a text that changes when an outage begins or ends, or a row is parked or resolved.
+export function situation() {
+  const { verdict, postgres, bridge, nats } = live.status ?? {};
+  return [verdict?.level, postgres?.up, bridge?.up, nats?.up, bridge?.parked, bridge?.parked_waiting].join();
+}
+
+// newsOf returns the news for an answer about some events: the situation, and the newest of them.
+export const newsOf = (matches) => () => `${situation()} ${live.events.find(matches)?.stored_at}`;
+
 function addEvents(batch) {
   const here = performance.now();
   const events = (batch.events ?? []).map((e) => ({ ...e, here }));
@@ -77,8 +86,20 @@ function addStatus(status) {
   live.history = [...live.history.filter((old) => old.at_ms >= now - historySpan && old.at_ms < now), status.sample];
 }
 
-let source;
-let heard = 0;
+// setHistory keeps the samples that the page has, because it may have measured their rate.
+function setHistory(history) {
+  const known = new Map(live.history.map((sample) => [sample.at_ms, sample]));
+  live.history = history.map((sample) => known.get(sample.at_ms) ?? sample);
+}
+
+const receivers = { hello: (hello) => (live.hello = hello), history: setHistory, status: addStatus, events: addEvents };
+
+function receive(name, data) {
+  live.link = "open";
+  live.lostSince = null;
+  receivers[name](data);
+  changed();
+}
 
 function lose(state) {
   live.link = state;
@@ -86,35 +107,4 @@ function lose(state) {
   changed();
 }
 
-function connect() {
-  source?.close();
-  heard = Date.now();
-  source = new EventSource("api/live");
-  const on = (name, f) =>
-    source.addEventListener(name, (message) => {
-      heard = Date.now();
-      live.link = "open";
-      live.lostSince = null;
-      f(JSON.parse(message.data));
-      changed();
-    });
-  on("hello", (hello) => (live.hello = hello));
-  on("history", (history) => (live.history = history));
-  on("status", addStatus);
-  on("events", addEvents);
-  source.onerror = async () => {
-    lose("lost");
-    if (source.readyState !== EventSource.CLOSED) return; // the browser connects again
-    const answer = await fetch("./", { method: "HEAD" }).catch(() => null);
-    if (answer?.status === 403) lose("refused");
-  };
-}
-
-export function start() {
-  connect();
-  setInterval(() => {
-    if (Date.now() - heard < silence) return;
-    lose(live.link === "refused" ? "refused" : "lost");
-    connect();
-  }, 2000);
-}
+export const start = () => openFeed(receive, lose);

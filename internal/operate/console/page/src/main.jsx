@@ -1,6 +1,6 @@
 // The frame of the page: views, keys, colours, and whether the console still answers.
 import { render } from "preact";
-import { useEffect, useState } from "preact/hooks";
+import { useEffect, useErrorBoundary, useState } from "preact/hooks";
 import { Checks } from "./checks.jsx";
 import { Consumers, ConsumersBadge } from "./consumers.tsx";
 import { Events } from "./events.jsx";
@@ -8,6 +8,7 @@ import { time } from "./format.js";
 import { live, onNews, start, useLive } from "./live.js";
 import { Overview } from "./overview.jsx";
 import { Parked } from "./parked.jsx";
+import { Failure } from "./parts.jsx";
 import { watchConsumers, withConsumers } from "./report.ts";
 import { link, useRoute } from "./route.js";
 
@@ -92,6 +93,16 @@ function Theme() {
   );
 }
 
+// Guard shows a message in place of a view that has failed.
+function Guard({ children }) {
+  const [error, reset] = useErrorBoundary((cause) => console.error(cause));
+  useEffect(() => {
+    addEventListener("hashchange", reset);
+    return () => removeEventListener("hashchange", reset);
+  }, []);
+  return error ? <Failure error={{ message: `This view cannot be shown: ${error.message}`, hint: "Open it again from the menu." }} /> : children;
+}
+
 function App() {
   const { view, params } = useRoute();
   const { hello, status, link: state } = useLive();
@@ -125,7 +136,9 @@ function App() {
       </header>
       <Connection />
       <main class={state === "open" ? "" : "stale"} aria-label={title}>
-        <View params={params} />
+        <Guard>
+          <View params={params} />
+        </Guard>
       </main>
     </>
   );
@@ -138,9 +151,7 @@ addEventListener("keydown", (event) => {
   const views = shownViews();
   if (event.key === "Escape") {
     if (typing) return event.target.blur();
-    const opener = document.querySelector("main [aria-current=true]");
     document.querySelector("[data-close]")?.click();
-    opener?.focus();
   } else if (!typing && views[event.key - 1]) {
     location.hash = link(views[event.key - 1][0]);
   } else if (!typing && event.key === "/") {

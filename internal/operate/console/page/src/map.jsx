@@ -1,17 +1,41 @@
 // Map shows where events happen, and turns a drawn area into subject filters.
 import L from "leaflet";
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { useAnswer } from "./answer.tsx";
 import { post } from "./api.js";
 import { EventDetail } from "./detail.jsx";
 import { startDrawing } from "./draw.js";
 import { plural } from "./format.js";
 import { live, onNews, useLive } from "./live.js";
-import { Copy, Failure, Panel, useLoad } from "./parts.jsx";
+import { Panel } from "./panel.tsx";
+import { Copy, Failure } from "./parts.jsx";
+import { Places } from "./places.tsx";
 import { colours, showPoints, still } from "./points.js";
 import { setParams } from "./route.js";
 import { borders, land } from "./world.js";
 
 const latLng = ([lon, lat]) => [lat, lon];
+
+const numbers = (text) => text.split(",").map(Number.parseFloat);
+const isPlace = (lon, lat) => Math.abs(lon) <= 1e4 && Math.abs(lat) <= 90;
+
+// startOf returns the centre and the zoom in the text lat,lon,zoom, or null.
+function startOf(text = "") {
+  const [lat, lon, zoom] = numbers(text);
+  return isPlace(lon, lat) && zoom > 0 ? { centre: [lat, lon], zoom } : null;
+}
+
+// areaOf returns the polygon with the corners lon,lat;lon,lat;…, or null.
+function areaOf(text = "") {
+  const corners = text.split(";").map(numbers);
+  const valid = corners.length > 2 && corners.every((corner) => corner.length === 2 && isPlace(...corner));
+  return valid ? { type: "Polygon", coordinates: [[...corners, corners[0]]] } : null;
+}
+
+const notAnArea = {
+  message: "The area in this page's address cannot be read.",
+  hint: "Draw it again, or write at least three corners as longitude,latitude with semicolons between them.",
+};
 
 export function MapView({ params }) {
   const box = useRef();
@@ -22,7 +46,7 @@ export function MapView({ params }) {
   const { hello, features } = useLive();
 
   useLayoutEffect(() => {
-    const [lat, lon, zoom] = (params.at ?? "").split(",").map(Number);
+    const start = startOf(params.at);
     const m = (map.current = L.map(box.current, {
       preferCanvas: true,
       worldCopyJump: true,
@@ -35,7 +59,7 @@ export function MapView({ params }) {
       ],
       minZoom: 1,
       maxZoom: 19,
-    }).setView(zoom ? [lat, lon] : [25, 10], zoom || 2));
+    }).setView(start?.centre ?? [25, 10], start?.zoom ?? 2));
     L.control.attribution({ prefix: "Places: GeoNames. Outlines: Natural Earth" }).addTo(m);
     L.control.zoom({ position: "bottomright" }).addTo(m);
     L.control.scale({ position: "bottomright", imperial: false }).addTo(m);
@@ -50,7 +74,7 @@ export function MapView({ params }) {
     };
     paint();
     const points = showPoints(m, selected);
-    let placed = Boolean(zoom);
+    let placed = Boolean(start);
     const fit = () => {
       if (placed || !live.features.length) return;
       placed = true;
@@ -81,8 +105,8 @@ export function MapView({ params }) {
 
   // The geometry of the selected event, and the area.
   const [geometry, setGeometry] = useState(null);
-  useLayer(map, params.e && geometry, "accent");
-  const area = params.area && { type: "Polygon", coordinates: [closed(params.area.split(";").map((p) => p.split(",").map(Number)))] };
+  useLayer(map, geometry, "accent");
+  const area = areaOf(params.area);
   useLayer(map, area, "warn");
 
   useLayoutEffect(() => {
@@ -94,6 +118,11 @@ export function MapView({ params }) {
   }, [drawing]);
 
   const outboxes = (hello?.outboxes ?? []).filter((o) => o.kind === "feature");
+  const inView = () => {
+    const bounds = map.current.getBounds();
+    const nearest = ([lon, lat]) => [lat, lon + 360 * Math.round((bounds.getCenter().lng - lon) / 360)]; // the world repeats
+    return live.features.filter((event) => bounds.contains(nearest(event.point ?? event.previous)));
+  };
   const tool = (name, text) => (
     <button type="button" aria-pressed={drawing === name} onClick={() => draw(drawing === name ? "" : name)}>
       {text}
@@ -119,24 +148,24 @@ export function MapView({ params }) {
             </span>
           )}
         </div>
+        {params.area && !area && <Failure error={notAnArea} onClose={() => setParams({ area: "" })} />}
         <div class={`frame ${drawing && "drawing"}`}>
+          <Places inView={inView} current={params.e} />
           <div class="map" ref={box} aria-label="Map of events" />
         </div>
       </div>
       {params.e ? (
-        <Panel title="Event" onClose={() => setParams({ e: "" })}>
+        <Panel title="Event" subject={params.e} closed={{ e: "" }}>
           <EventDetail name={params.e} onGeometry={setGeometry} />
         </Panel>
       ) : area && outboxes.length > 0 ? (
-        <Panel title="Subject filters" onClose={() => setParams({ area: "" })}>
+        <Panel title="Subject filters" subject={params.area} closed={{ area: "" }}>
           <Filters geometry={area} outboxes={outboxes} />
         </Panel>
       ) : null}
     </div>
   );
 }
-
-const closed = (ring) => [...ring, ring[0]];
 
 function useLayer(map, geometry, name) {
   useEffect(() => {
@@ -155,7 +184,7 @@ function useLayer(map, geometry, name) {
 
 function Filters({ geometry, outboxes }) {
   const [outbox, setOutbox] = useState(outboxes[0].table);
-  const { data, error, loading } = useLoad((signal) => post("api/area", { geometry, outbox }, signal), [JSON.stringify(geometry), outbox]);
+  const { data, error } = useAnswer((signal) => post("api/area", { geometry, outbox }, signal), [geometry, outbox]);
   return (
     <>
       {outboxes.length > 1 && (
@@ -169,7 +198,7 @@ function Filters({ geometry, outboxes }) {
         </label>
       )}
       <Failure error={error} />
-      {!data && loading && <p class="empty">Computing…</p>}
+      {!data && !error && <p class="empty">Computing…</p>}
       {data && (
         <>
           <p>

@@ -1,29 +1,25 @@
 // Parked lists rows that cannot be published, and asks the bridge to retry or discard them.
-import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { useLayoutEffect, useRef, useState } from "preact/hooks";
+import { Answered, AsOf, useAnswer, whileVisible } from "./answer.tsx";
 import { get, post } from "./api.js";
 import { ParkedByConsumers } from "./consumers.tsx";
 import { count, plural } from "./format.js";
-import { live, useLive } from "./live.js";
-import { Copy, Failure, Fields, Level, Panel, Time, useLoad } from "./parts.jsx";
+import { live, situation, useLive } from "./live.js";
+import { Panel } from "./panel.tsx";
+import { Copy, Failure, Fields, Level, Time } from "./parts.jsx";
 import { setParams } from "./route.js";
 
 const aggregate = (row) => [row.aggregate_type, row.aggregate_id].filter(Boolean).join("/") || "unknown";
 
 export function Parked({ params }) {
-  const { hello, status } = useLive();
-  const [search, setSearch] = useState(params.q ?? "");
-  const [again, reload] = useState(0);
+  const { hello } = useLive();
+  const search = params.q ?? "";
+  const [actions, setActions] = useState(0); // after each, the open row is read again
   const [chosen, choose] = useState(new Set());
   const [asking, ask] = useState(null); // {action, rows}
   const [outcome, report] = useState(null);
-  useEffect(() => {
-    const timer = setTimeout(() => setParams({ q: search }), 250);
-    return () => clearTimeout(timer);
-  }, [search]);
-  const { data, error, loading } = useLoad(
-    (signal) => get("api/parked", { search: params.q ?? "" }, signal),
-    [params.q, again, status?.bridge?.parked],
-  );
+  const list = useAnswer((signal) => get("api/parked", { search }, signal), [search], { news: whileVisible, typed: search !== "" });
+  const { data, error } = list;
 
   const rows = data?.rows ?? [];
   const open = rows.filter((row) => row.state === "parked");
@@ -45,7 +41,8 @@ export function Parked({ params }) {
     }
     ask(null);
     choose(new Set());
-    reload((n) => n + 1);
+    setActions(actions + 1);
+    list.again();
   };
   return (
     <div class="split">
@@ -59,7 +56,7 @@ export function Parked({ params }) {
               data-search
               value={search}
               placeholder="Row, aggregate, type or reason  /"
-              onInput={(e) => setSearch(e.target.value)}
+              onInput={(e) => setParams({ q: e.target.value, row: "" })}
               spellcheck={false}
             />
           </label>
@@ -73,6 +70,7 @@ export function Parked({ params }) {
               </button>
             </div>
           )}
+          <AsOf answer={list} />
         </div>
         <ParkedByConsumers />
         <Outcome outcome={outcome} onClose={() => report(null)} />
@@ -175,23 +173,26 @@ export function Parked({ params }) {
               )}
             </p>
           )}
-          {!data && loading && <p class="empty">Loading…</p>}
+          {!list.at && <p class="empty">Loading…</p>}
         </div>
+        {asking && <Confirm {...asking} onYes={act} onNo={() => ask(null)} />}
       </div>
       {params.row && (
-        <Panel title={`Parked row ${params.row}`} onClose={() => setParams({ row: "" })}>
-          <Detail id={params.row} again={again} ask={change && ask} />
+        <Panel title={`Parked row ${params.row}`} subject={`${params.row} ${actions}`} closed={{ row: "" }}>
+          <Detail id={params.row} ask={change && ask} />
         </Panel>
       )}
-      {asking && <Confirm {...asking} onYes={act} onNo={() => ask(null)} />}
     </div>
   );
 }
 
-function Detail({ id, again, ask }) {
-  const { data: row, error, loading } = useLoad((signal) => get(`api/parked/${encodeURIComponent(id)}`, {}, signal), [id, again]);
-  if (error) return <Failure error={error} />;
-  if (!row) return <p class="empty">{loading && "Loading…"}</p>;
+function Detail({ id, ask }) {
+  const answer = useAnswer((signal) => get(`api/parked/${encodeURIComponent(id)}`, {}, signal), [id], { news: situation });
+  if (answer.error?.status === 404) return <p class="empty">This row is not parked, or not any more.</p>;
+  return <Answered answer={answer}>{(row) => <ParkedRow row={row} ask={ask} />}</Answered>;
+}
+
+function ParkedRow({ row, ask }) {
   const hidden = live.hello?.payloads === false;
   const columns = hidden ? [] : (row.columns ?? []);
   return (
@@ -219,7 +220,7 @@ function Detail({ id, again, ask }) {
           ["Parked", <Time at={row.parked_at} both />],
         ]}
       />
-      <h3>Columns</h3>
+      <h3>Columns, as they were parked</h3>
       <table class="headers">
         <tbody>
           {columns.map((column) => (
@@ -233,6 +234,11 @@ function Detail({ id, again, ask }) {
           ))}
         </tbody>
       </table>
+      {row.truncated && (
+        <p class="muted">
+          Long values are cut. <code>tidegate parked show {row.id} --full</code> prints them whole.
+        </p>
+      )}
       {!columns.length && (
         <p class="muted">
           {hidden ? "Values are not shown: the console runs with --no-payloads." : "The row was parked without its values."}
@@ -288,7 +294,7 @@ function Confirm({ action, rows, busy, onYes, onNo }) {
           <p>
             The bridge publishes {one ? "it" : "them"} now, and then the rows that wait behind {one ? "it" : "them"}, in order.
           </p>
-          <p>Fix the cause first. A row that still cannot be published stays parked, with the new reason.</p>
+          <p>Fix the cause first, or correct the row in its outbox. A row that still cannot be published stays parked, with the new reason.</p>
         </>
       ) : (
         <>

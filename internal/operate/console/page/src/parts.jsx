@@ -1,5 +1,5 @@
 // Small parts that all views use.
-import { useEffect, useRef, useState } from "preact/hooks";
+import { useEffect, useState } from "preact/hooks";
 import { time, utc } from "./format.js";
 
 const shapes = {
@@ -134,23 +134,6 @@ export function Failure({ error, onClose }) {
   );
 }
 
-// Panel is the side panel for details. On a narrow screen it covers the list.
-export function Panel({ title, onClose, children }) {
-  const ref = useRef();
-  useEffect(() => ref.current.scrollTo(0, 0), [title]);
-  return (
-    <aside class="panel" aria-label={title} ref={ref}>
-      <header>
-        <h2>{title}</h2>
-        <button type="button" class="close" data-close onClick={onClose} aria-label="Close (Esc)" title="Close (Esc)">
-          ×
-        </button>
-      </header>
-      {children}
-    </aside>
-  );
-}
-
 // Fields is a list of names and values. Empty values are left out.
 export function Fields({ rows }) {
   return (
@@ -168,19 +151,4 @@ export function Fields({ rows }) {
         ))}
     </dl>
   );
-}
-
-// useLoad calls load(signal) when a key changes, and returns {data, error, loading}. An answer that comes too late is dropped.
-export function useLoad(load, keys) {
-  const [state, set] = useState({ loading: true });
-  useEffect(() => {
-    const stop = new AbortController();
-    set((old) => ({ ...old, loading: true }));
-    load(stop.signal).then(
-      (data) => stop.signal.aborted || set({ data }),
-      (error) => stop.signal.aborted || set({ error }),
-    );
-    return () => stop.abort();
-  }, keys);
-  return state;
 }

@@ -1,4 +1,5 @@
 // The report on the consumers, which all views share, and its part in the verdict.
+import { always, keepFresh, type Loaded } from "./answer.js";
 import { get } from "./api.js";
 import { count } from "./format.js";
 import { changed, useLive } from "./live.js";
@@ -66,23 +67,20 @@ interface Verdict {
   findings: Finding[];
 }
 
-const refreshMillis = 3000;
+let last: Loaded<Report> = {};
 
-let last: { report?: Report; error?: Error } = {};
-
-// watchConsumers loads the report again and again. After an error there is none, so that an old one does not stay green.
-export async function watchConsumers() {
-  last = await get("api/consumers").then(
-    (report: Report) => ({ report }),
-    (error: Error) => ({ error }),
-  );
-  changed();
-  setTimeout(watchConsumers, refreshMillis);
+// watchConsumers keeps the report fresh, also in a hidden tab, whose title shows the verdict.
+export function watchConsumers() {
+  const show = (loaded: Loaded<Report>) => {
+    last = loaded;
+    changed();
+  };
+  keepFresh((signal) => get("api/consumers", {}, signal), show, always);
 }
 
 export function useReport() {
   useLive();
-  return last;
+  return { report: last.data, error: last.error };
 }
 
 // listed returns the judged consumers, and then those whose tables are in an unknown database.
@@ -97,7 +95,7 @@ export const troubleTitle = (n: number) => (n === 1 ? "1 consumer is in trouble"
 
 function consumersFinding(): Finding | undefined {
   if (last.error) return { level: "warn", title: "The consumers cannot be read", why: last.error.message };
-  const troubled = inTrouble(last.report);
+  const troubled = inTrouble(last.data);
   if (troubled.length === 0) return undefined;
   const [worst] = troubled;
   return {

@@ -21,11 +21,16 @@ export function link(view, params = {}) {
   return `#${view}${query ? `?${query}` : ""}`;
 }
 
+// linkWith returns the link to the present view, with changed parameters.
+export function linkWith(changes) {
+  const { view, params } = route();
+  return link(view, { ...params, ...changes });
+}
+
 // setParams changes parameters of the present view, without a new entry in the browser's history.
 export function setParams(changes) {
-  const { view, params } = route();
-  const next = link(view, { ...params, ...changes });
+  const next = linkWith(changes);
   if (next === location.hash) return;
-  history.replaceState(null, "", next);
+  history.replaceState(history.state, "", next);
   dispatchEvent(new Event("hashchange"));
 }
