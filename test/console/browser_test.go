@@ -29,7 +29,7 @@ const (
 	timeout = 20 * time.Second
 )
 
-// browser is a Chromium with one tab. The test fails if a page in it opens a dialog, leaves loopback, violates its content security policy,
+// browser is a tab of a Chromium. The test fails if a page in it opens a dialog, leaves loopback, violates its content security policy,
 // or logs an error.
 type browser struct {
 	testing.TB
@@ -38,6 +38,7 @@ type browser struct {
 	mu       sync.Mutex
 	bytes    int64 // received, as compressed
 	problems []string
+	mayFail  bool // requests
 }
 
 // openBrowser starts Chromium (CHROMIUM, or the one on PATH) and opens a page.
@@ -49,13 +50,26 @@ func openBrowser(t testing.TB, address string) *browser {
 		options = append(options, chromedp.NoSandbox)
 	}
 	allocator, end := chromedp.NewExecAllocator(context.Background(), options...)
+	t.Cleanup(end)
+	return openTab(allocator, t, address)
+}
+
+// tab opens a page in another tab of the same Chromium, until t ends.
+func (b *browser) tab(t testing.TB, address string) *browser {
+	t.Helper()
+	return openTab(b.ctx, t, address)
+}
+
+func openTab(parent context.Context, t testing.TB, address string) *browser {
+	t.Helper()
 	b := &browser{TB: t}
-	b.ctx, _ = chromedp.NewContext(allocator, chromedp.WithListener(b.watch))
+	var closeTab context.CancelFunc
+	b.ctx, closeTab = chromedp.NewContext(parent, chromedp.WithListener(b.watch))
 	t.Cleanup(func() {
 		if err := chromedp.Cancel(b.ctx); err != nil {
 			t.Error(err)
 		}
-		end()
+		closeTab()
 		b.mu.Lock()
 		defer b.mu.Unlock()
 		for _, fault := range b.problems {
@@ -92,10 +106,18 @@ func (b *browser) watch(event any) {
 			fault("the page logs an error: %s", values(e.Args))
 		}
 	case *log.EventEntryAdded: // violations of the policy among them
-		if e.Entry.Level == log.EntryLevelError {
+		expected := b.mayFail && (e.Entry.Source == log.EntrySourceNetwork || e.Entry.Category == log.EntryCategoryCors)
+		if e.Entry.Level == log.EntryLevelError && !expected {
 			fault("error in the page: %s %s", e.Entry.Text, e.Entry.URL)
 		}
 	}
+}
+
+// expectFailedRequests keeps a failed request from failing the test.
+func (b *browser) expectFailedRequests() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.mayFail = true
 }
 
 func values(args []*runtime.RemoteObject) string {
@@ -116,7 +138,7 @@ func local(address string) bool {
 		return u.Scheme == "data" || u.Scheme == "blob" || u.Scheme == "about"
 	}
 	ip, err := netip.ParseAddr(u.Hostname())
-	return err == nil && ip.IsLoopback()
+	return err == nil && ip.IsLoopback() || u.Hostname() == "localhost"
 }
 
 func (b *browser) bytesReceived() int64 {
@@ -147,6 +169,12 @@ func (b *browser) text() string {
 func (b *browser) eval(condition string) bool {
 	b.Helper()
 	return do(b, chromedp.Evaluate[bool]("Boolean("+condition+")"))
+}
+
+// run runs statements in the page.
+func (b *browser) run(script string) {
+	b.Helper()
+	do(b, chromedp.Evaluate[chromedp.Void]("{"+script+"}"))
 }
 
 // await waits until a condition holds in the page, and returns how long that took.

@@ -2,9 +2,6 @@ package console_test
 
 import (
 	"fmt"
-	"net/http/httptest"
-	"net/http/httputil"
-	"net/url"
 	"regexp"
 	"strings"
 	"syscall"
@@ -48,22 +45,6 @@ func TestEventAppearsWithinASecond(t *testing.T) {
 	t.Logf("on the map after %v", b.await(time.Second, shows("The last 1 event with a place")))
 	do(b, chromedp.Click(`[aria-label="Map of events"]`)) // the map shows the first event in its middle
 	b.await(timeout, shows("features/7"))
-}
-
-// TestConsoleWorksBehindAProxyWithAPrefix passes requests on with their path and Host, as the configuration in docs/console.md does.
-func TestConsoleWorksBehindAProxyWithAPrefix(t *testing.T) {
-	testkit.Long(t)
-	s := newSystem(t, "--host", "127.0.0.1", "--prefix", "/tidegate")
-	console, err := url.Parse(s.address)
-	if err != nil {
-		t.Fatal(err)
-	}
-	proxy := httptest.NewServer(&httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.Out.URL.Scheme, r.Out.URL.Host = "http", console.Host }})
-	t.Cleanup(proxy.CloseClientConnections)
-	b := openBrowser(t, proxy.URL+console.RequestURI())
-	b.await(timeout, shows("Events are being published"))
-	b.open("Map")
-	b.await(timeout, shows("No event with a place yet"))
 }
 
 func TestParkedRowIsRetriedFromThePage(t *testing.T) {

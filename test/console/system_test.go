@@ -88,6 +88,13 @@ func (s *system) insertOrder(t *testing.T, id, kind, payload string) {
 	testkit.Exec(t, s.url, "INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload) VALUES ('order', $1, $2, $3::text::jsonb)", id, kind, payload)
 }
 
+// parkOrder writes an event about an order, with a payload that is too large to be published, and waits until it is parked.
+func (s *system) parkOrder(t *testing.T, id string, size int) {
+	t.Helper()
+	s.insertOrder(t, id, "OrderScanned", `"`+strings.Repeat("x", size)+`"`)
+	s.bridge.WaitLog(t, time.Minute, testkit.Value[string](t, s.url, "SELECT id::text FROM outbox ORDER BY seq DESC LIMIT 1"))
+}
+
 // insertFeature writes a feature and its event.
 func (s *system) insertFeature(t *testing.T, id int, lon, lat float64) {
 	t.Helper()
