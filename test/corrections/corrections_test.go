@@ -9,11 +9,15 @@ import (
 	"strconv"
 	"testing"
 
+	"github.com/tidegate-cdc/tidegate/internal/accounting/selfcheck"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
 )
 
-func TestMain(m *testing.M) { testkit.Main(m) }
+func TestMain(m *testing.M) {
+	testkit.ForbidFalseAlarms(selfcheck.MissingRowsWarning)
+	testkit.Main(m)
+}
 
 // shortSeeds are the seeds of the short form. Choose them again after a change of draw.
 var shortSeeds = []uint64{1, 2}

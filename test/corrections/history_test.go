@@ -31,7 +31,7 @@ type history struct {
 
 func newHistory(t *testing.T, mode env.Mode, p plan) *history {
 	h := &history{T: t, plan: p}
-	o := env.Options{Mode: mode, Config: env.Config + "publish: {max_row: 16KiB}\nslot: {snapshot: publish}\n"}
+	o := env.Options{Mode: mode, Config: env.Config + "publish: {max_row: 16KiB}\nslot: {snapshot: publish, verify_interval: 1s}\n"}
 	o.Through = func(pg, nats string) (string, string) {
 		h.proxy, nats = testkit.ProxyURL(t, nats)
 		return pg, nats
@@ -169,7 +169,7 @@ func (h *history) correctOthers(own *row) []*parking.Row {
 
 // edit gives a row its fate. The payload of a row that is corrected a second time stays the same.
 func (h *history) edit(r *row) {
-	if r.fate == moved && (r.to == r.aggregate || h.isHeldUp(r.to, r.number)) {
+	if r.fate == moved && (r.to == r.aggregate || h.mayWaitAfterMove(r)) {
 		r.fate = corrected
 	}
 	switch r.fate {
@@ -185,6 +185,14 @@ func (h *history) edit(r *row) {
 		testkit.Exec(h, h.URL, fmt.Sprintf("DELETE FROM outbox WHERE event_type = '%d'", r.number))
 	case leftAlone:
 	}
+}
+
+// mayWaitAfterMove reports whether a row may have to wait in the aggregate to which it is to be moved. A row of the initial copy has no
+// position, so it may also wait for a later row that was parked first.
+func (h *history) mayWaitAfterMove(r *row) bool {
+	isCopied := r.number <= h.early && !h.Mode.Polls()
+	isLater := func(other *row) bool { return other.aggregate == r.to && other.number > r.number }
+	return h.isHeldUp(r.to, r.number) || isCopied && slices.ContainsFunc(h.faulty(), isLater)
 }
 
 // write commits one more sound row.
@@ -232,7 +240,7 @@ func (h *history) awaitAnswer(r *request) {
 	if r.err != nil {
 		h.Fatal(r.err)
 	}
-	h.Logf("refused: %.200v", r.Refused)
+	h.Logf("refused: %v", r.Refused)
 }
 
 // prepareKill kills the bridge now, or returns the hold at which it is to be killed.

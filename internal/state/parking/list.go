@@ -10,6 +10,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/text/pinned"
 	"github.com/tidegate-cdc/tidegate/internal/text/units"
@@ -150,6 +151,16 @@ func (r *Row) isNamedBy(ref string) bool {
 // ErrAmbiguous means that a reference names several rows.
 var ErrAmbiguous = errors.New("several parked rows have this id")
 
+// Precedes reports whether r is to be published before another row of its queue. The bucket stores the rows of different aggregates in any
+// order, so a row that a correction has moved here is placed by its position, if both have one.
+func (r *Row) Precedes(other *Row) bool {
+	mayHaveMoved := r.Late == event.LateRepair || other.Late == event.LateRepair
+	if mayHaveMoved && !r.Position.IsZero() && !other.Position.IsZero() {
+		return r.Position.Compare(other.Position) < 0
+	}
+	return r.Queue < other.Queue
+}
+
 // Blocker returns the number (Queue) of the first parked row that r waits behind; 0 if there is none.
 // rows must be in the order of List.
 func Blocker(rows []*Row, r *Row) uint64 {
@@ -162,7 +173,7 @@ func Blocker(rows []*Row, r *Row) uint64 {
 		return isOpenMarker && m.Table == r.Table && m.Queue <= r.Queue
 	})
 	for _, other := range rows {
-		if other.State != Parked || other.Queue >= r.Queue {
+		if other.State != Parked || !other.Precedes(r) {
 			continue
 		}
 		sameAggregate := r.Aggregate != "" && other.Aggregate == r.Aggregate

@@ -30,7 +30,10 @@ const (
 	slotEvery   = 5 * time.Millisecond
 )
 
-var errSlotIsBehind = errors.New("the bridge has not read the slot up to this correction yet: retry the row when tidegate status shows no backlog")
+var (
+	errReadIsSlow   = errors.New("reading it from its table takes too long: end the lock on that table or index its id, and retry the row")
+	errSlotIsBehind = errors.New("the bridge has not read the slot up to the present yet: retry the row when tidegate status shows no backlog")
+)
 
 // needsCorrection reports whether a row is to be read from its outbox, because r, which has its parked values, cannot be published. An
 // outbox that does not fit the configuration is no fault of these values.
@@ -58,13 +61,19 @@ func (f fetcher) correct(ctx context.Context, reader *bucket.Reader, item *fetch
 	if !reused {
 		why = f.readCorrected(ctx, reader, item)
 	}
-	switch {
-	case why != nil && item.fault != nil:
-		item.row.Unpublishable = fmt.Errorf("%w; no correction: %s", item.fault, why.Error())
-	case why != nil:
-		item.row.Unpublishable = why
-	}
+	item.refuse(why)
 	return nil
+}
+
+// refuse makes the row Unpublishable, because its table has no values that may be published. The reason begins with the fault of the
+// parked values. If why is nil, refuse does nothing.
+func (f *fetched) refuse(why error) {
+	switch {
+	case why != nil && f.fault != nil:
+		f.row.Unpublishable = fmt.Errorf("%w; no correction: %s", f.fault, why.Error())
+	case why != nil:
+		f.row.Unpublishable = why
+	}
 }
 
 // readCorrected reads item.row from its outbox, unless it comes from there, and sets item.correctedAt.
@@ -73,6 +82,9 @@ func (f fetcher) readCorrected(ctx context.Context, reader *bucket.Reader, item 
 	defer cancel()
 	if item.kept.Content.Columns != nil {
 		corrected, err := reader.Corrected(ctx, item.kept.Row, item.row)
+		if err != nil && ctx.Err() != nil {
+			return errReadIsSlow
+		}
 		if err != nil {
 			return err
 		}

@@ -100,8 +100,7 @@ func (p *Parker) reopen(kept *parkedRow) {
 	if q == nil {
 		q = p.newQueue(p.res.Source.Outbox(kept.Table), kept.Aggregate, kept.Name)
 	}
-	kept.queue = q
-	q.rows = append(q.rows, kept)
+	q.insert(kept)
 	p.byKey[kept.rowKey()] = kept
 	p.count++
 }

@@ -287,6 +287,16 @@ func (q *parkedQueue) placeFor(seq uint64) int {
 	return at
 }
 
+// insert adds a row that was parked earlier to q, behind the rows that precede it.
+func (q *parkedQueue) insert(kept *parkedRow) {
+	at := len(q.rows)
+	for at > 0 && kept.Precedes(q.rows[at-1].Row) {
+		at--
+	}
+	kept.queue = q
+	q.rows = slices.Insert(q.rows, at, kept)
+}
+
 // finishReserved tells the publisher that a reserved row is done, so that a checkpoint may pass it. It then frees the row, which must
 // not be used afterwards.
 func (p *Parker) finishReserved(r *inflight.Row) {

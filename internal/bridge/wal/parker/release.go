@@ -281,7 +281,7 @@ func (p *Parker) release(batch []*fetched, err error, now time.Time) error {
 		r.Owner, r.Parked = f.kept, true
 		f.kept.corrected = f.correctedAt != 0
 		if f.kept.corrected {
-			r.Unpublishable = cmp.Or(r.Unpublishable, p.checkCorrected(f))
+			f.refuse(p.checkCorrected(f))
 		}
 		p.session.PublishOutOfOrder(r)
 	}
@@ -486,13 +486,11 @@ func (p *Parker) beginMove(kept *parkedRow, r *inflight.Row) (to *parkedQueue) {
 	return to
 }
 
-// finishMove puts a busy row into the queue to. There it takes its place by the order in which the rows were first parked.
+// finishMove puts a busy row into the queue to.
 func (p *Parker) finishMove(kept *parkedRow, to *parkedQueue, now time.Time) {
 	p.remove(kept)
 	p.clearBusy(kept, now)
-	kept.queue = to
-	to.rows = append(to.rows, kept)
-	slices.SortFunc(to.rows, func(a, b *parkedRow) int { return cmp.Compare(a.Queue, b.Queue) })
+	to.insert(kept)
 	to.writing--
 	p.advanceQueue(to, now)
 }
