@@ -31,7 +31,7 @@ type history struct {
 
 func newHistory(t *testing.T, mode env.Mode, p plan) *history {
 	h := &history{T: t, plan: p}
-	o := env.Options{Mode: mode, Config: env.Config + "publish: {max_row: 16KiB}\nslot: {snapshot: publish, verify_interval: 1s}\n"}
+	o := env.Options{Mode: mode, Config: env.Config + "publish: {max_row: 16KiB}\nslot: {snapshot: publish}\n"}
 	o.Through = func(pg, nats string) (string, string) {
 		h.proxy, nats = testkit.ProxyURL(t, nats)
 		return pg, nats
@@ -353,13 +353,15 @@ func (h *history) audit() {
 
 func (h *history) isStored(r *row) bool { return count(readStream(h, h.JS), r) > 0 }
 
-// verify checks that the program's own comparison accepts the corrected rows.
+// verify checks that the program's own comparisons accept the corrected rows.
 func (h *history) verify() {
 	if h.Mode == env.Delete { // no row is left to compare
 		return
 	}
 	h.AwaitConfirmed(h, timeout)
-	if code, output := h.Program.Run(h, timeout, testkit.Call{Args: []string{"verify"}, Config: h.Config}); code != 0 {
-		h.Errorf("verify exits with code %d:\n%s", code, output)
+	for _, command := range []string{"verify", "status"} {
+		if code, output := h.Program.Run(h, timeout, testkit.Call{Args: []string{command}, Config: h.Config}); code != 0 {
+			h.Errorf("%s exits with code %d:\n%s", command, code, output)
+		}
 	}
 }
