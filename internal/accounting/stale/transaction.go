@@ -44,19 +44,25 @@ const (
 	// commitWithOne is the padded size of a commit record that lists one subtransaction. Without any, it has 48 bytes.
 	commitWithOne = 56
 	xidSize       = 4
+	// mostSubtransactions is how many a commit is believed to list. A longer one may list changes of the catalog instead, such as a
+	// temporary table.
+	mostSubtransactions = 8
 
 	pageSize, pageHeader = 8 << 10, 24
 	// The first page of a segment has a longer header.
 	smallestSegment, segmentHeader = 1 << 20, 16
 )
 
-// subtransactions returns how many subtransactions fill a commit record. Padding can hide one more. The result is too high for the rare
-// commit that lists other things, such as changes of the catalog.
+// subtransactions returns how many subtransactions fill a commit record. Padding can hide one more. It returns 0 if the record
+// is too long to tell.
 func subtransactions(begin, end decoder.LSN) uint64 {
 	crossed := func(size decoder.LSN) decoder.LSN { return (end-1)/size - begin/size }
 	headers := crossed(pageSize)*pageHeader + crossed(smallestSegment)*segmentHeader
 	if end < begin+headers+commitWithOne {
 		return 0
 	}
-	return max(1, uint64(end-begin-headers-commitWithOne)/xidSize)
+	if n := uint64(end-begin-headers-commitWithOne) / xidSize; n <= mostSubtransactions {
+		return max(1, n)
+	}
+	return 0
 }

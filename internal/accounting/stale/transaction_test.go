@@ -26,6 +26,7 @@ func TestOnlyTheInsertingTransactionCounts(t *testing.T) {
 		"its second subtransaction":                   {size: 64, later: 2, command: 1, want: true},
 		"a transaction after two subtransactions":     {size: 64, later: 3, command: 1},
 		"any id, if nothing was written since":        {size: 56, later: 90, command: 1, quiet: true, want: true},
+		"a transaction after a change of the catalog": {size: 400, later: 1, command: 1},
 		"an older transaction":                        {size: 64, later: 1<<32 - 1, command: 1},
 		"the first command of a concurrent one":       {size: 56, later: 1},
 		"the next transaction, across a page":         {commit: page - 8, size: 48 + 24, later: 1, command: 1},

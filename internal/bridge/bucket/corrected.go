@@ -22,7 +22,9 @@ var ErrScrubbed = &UnpublishableError{why: "its payload has become NULL in the t
 // ErrReused means that the row which the table has under the id of a parked row may be another event.
 var ErrReused = &UnpublishableError{why: "another row was inserted with its id, or it was moved to another partition: discard the parked row"}
 
-// LacksPayload reports whether c has every column from which b reads the payload, and each is NULL.
+var errRedated = errors.New("the table has its id with another created_at: set that back and retry the row, or discard it if another row has taken its id")
+
+// LacksPayload reports whether c has every column from which b reads the payload, and each is NULL or JSON's null.
 func LacksPayload(b *event.Binding, c *parking.Content) bool {
 	reads := b.Field("payload").Reads()
 	null, _ := countValues(reads, c)
@@ -41,7 +43,7 @@ func countValues(names []string, c *parking.Content) (null, others int) {
 	for i, column := range c.Columns {
 		switch {
 		case !slices.Contains(names, column.Name):
-		case c.Values[i].Kind == decoder.ValueNull:
+		case c.Values[i].Kind == decoder.ValueNull, string(c.Values[i].Data) == "null":
 			null++
 		default:
 			others++
@@ -75,8 +77,10 @@ func (r *Reader) Corrected(ctx context.Context, p *parking.Row, parked *inflight
 
 	in := r.rowOf(p, o, row.Binding, row.Values)
 	switch {
-	case row.HasTwin || !isOf(&in.Event, &parking.Row{Key: string(was.Key), Content: p.Content}):
+	case row.HasTwin || isOtherExcluded(row, &in.Event, was):
 		err = ErrReused
+	case !isOf(&in.Event, &parking.Row{Key: string(was.Key), Content: p.Content}):
+		err = errRedated
 	case isScrubbed(row.Binding, row.Values, &p.Content):
 		err = ErrScrubbed
 	default:
@@ -105,6 +109,13 @@ func (r *Reader) readByKey(ctx context.Context, parked *inflight.Row) (row outbo
 		err = fmt.Errorf("%w: grant SELECT on that table to the bridge's role, and retry the row", err)
 	}
 	return row, err
+}
+
+// isOtherExcluded reports whether a row that outboxes[].only excludes has taken the id of a parked one, as far as its event shows. The parker
+// is not shown the inserts of such rows.
+func isOtherExcluded(row outboxsql.Row, now, was *event.Event) bool {
+	isAlike := isSameAggregate(now, was) && bytes.Equal(now.EventType, was.EventType)
+	return !isAlike && !row.Binding.IdentifiesRows() && !row.Binding.Selects(row.Values)
 }
 
 func isSameAggregate(a, b *event.Event) bool {

@@ -65,7 +65,7 @@ func TestARowThatIsNoCorrectionStaysParked(t *testing.T) {
 	e.retry("1", "no longer in table")
 	e.retry("2", "has become NULL")
 	e.retry("3", "has become NULL")
-	e.retry("4", "another row")
+	e.retry("4", "another created_at")
 	e.retry("5", "another row")
 
 	e.exec("DROP TABLE sent")
@@ -73,6 +73,19 @@ func TestARowThatIsNoCorrectionStaysParked(t *testing.T) {
 	e.limit(-1, -1)
 	e.retry("2", "")
 	wantBodies(t, e.want("6early initial", "2b parked"), "x", strings.Repeat("x", 2000))
+}
+
+func TestAnExcludedRowWithTheIDOfAParkedOneIsNoCorrection(t *testing.T) {
+	t.Parallel()
+	e := newMappedEnv(t)
+	e.run(byTenant + onlyV1)
+	e.exec(ofTenant(1, "a", 2000) + ofTenant(2, "b", 2000))
+	e.WantStates("parked 1, parked 2")
+	e.exec(`DELETE FROM sent WHERE name = '1';
+		INSERT INTO sent (key, name, kind, content) VALUES ('urn:1', 'mail', 'v2', 'other');
+		UPDATE sent SET content = 'null' WHERE name = '2'`)
+	e.retry("1", "another row")
+	e.retry("2", "has become NULL")
 }
 
 // PostgreSQL sends a row that an UPDATE moves to another partition as an insert.
