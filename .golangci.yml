@@ -2,7 +2,7 @@
 version: "2"
 
 run:
-  timeout: 10m
+  timeout: 30m # with an empty cache, it compiles every module first
   build-tags: [release, upgrade, record, gis, large, nocgo, natspy, orms, mutants]
 
 formatters:
