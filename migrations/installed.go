@@ -39,6 +39,9 @@ func hasFunction(name string) string {
 	return "EXISTS (SELECT FROM pg_proc WHERE pronamespace = to_regnamespace('" + schema + "') AND proname = '" + name + "')"
 }
 
+// outdatedPlace is the SQL condition that tidegate.place is missing, or has to be replaced as a whole.
+var outdatedPlace = "(NOT " + hasFunction("place") + "\n    OR " + capture.UnprojectedPlace + "\n    OR " + capture.IndirectPlace + ")"
+
 // ownOutbox is the SQL condition that public.outbox has the columns of the migration.
 const ownOutbox = `ARRAY(SELECT attname || ' ' || atttypid::regtype FROM pg_attribute WHERE attrelid = to_regclass('public.outbox')) @>
 		'{id uuid, seq bigint, aggregate_type text, aggregate_id text, event_type text, aggregate_version bigint, payload jsonb, headers jsonb, traceparent text}'`
@@ -66,7 +69,7 @@ func (m Migration) installedSQL() string {
 	case previousPlaceVersion:
 		return hasFunction("previous_place")
 	case degreesVersion:
-		return hasFunction("place") + "\n    AND NOT " + capture.UnprojectedPlace + "\n    AND NOT " + capture.IndirectPlace
+		return "NOT " + outdatedPlace + "\n    AND NOT " + capture.CrashingPlace
 	}
 	return "false"
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/tidegate-cdc/tidegate/internal/pg/capture"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/migrations"
@@ -240,5 +241,19 @@ func TestScriptGivesUpBehindALongWriterOfFeatures(t *testing.T) {
 	var pg *pgconn.PgError
 	if _, err := c.conn.Exec(t.Context(), script(t)); !errors.As(err, &pg) || pg.Code != "55P03" {
 		t.Errorf("got %v, want a lock timeout: other writers queue behind the script", err)
+	}
+}
+
+func TestNestedCollectionsHaveAPlace(t *testing.T) {
+	const places = `SELECT concat(tidegate.place(g), (tidegate.previous_place(g))[1:3])
+		FROM CAST(repeat('GEOMETRYCOLLECTION(', 150) || 'LINESTRING(0 0,1 2,2 4)' || repeat(')', 150) AS geometry) AS g`
+	for name, before := range map[string]string{"new": "SELECT", "released": released(t, "release050")} {
+		t.Run(name, func(t *testing.T) {
+			c := databaseAfter(t, before, script(t))
+			if query[bool](t, c.conn, "SELECT "+capture.CrashingPlace) {
+				t.Fatal("a function would crash the server")
+			}
+			c.want(query[string](t, c.conn, places), "{0,1,2,0,0,2,4}{0,1,2}")
+		})
 	}
 }

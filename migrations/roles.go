@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/tidegate-cdc/tidegate/internal/pg/capture"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 )
 
@@ -79,17 +80,21 @@ func withGrants(ctx context.Context, conn *pgx.Conn, failure error) error {
 	return failure
 }
 
-// mayReplacePlace reports whether this role can replace tidegate.place. Otherwise the earlier definition goes on working, and an
-// application that migrates at its start is not stopped. In that case, it adds a notice to r.Kept. The function must exist.
+// replaceable is the SQL condition that this role can replace the function in a row of pg_proc.
+const replaceable = "pg_has_role(proowner, 'USAGE') AND has_schema_privilege(pronamespace, 'CREATE')"
+
+// mayReplacePlace reports whether this role can replace the outdated ones of tidegate.place and tidegate.previous_place. Otherwise the earlier
+// definitions go on working, and an application that migrates at its start is not stopped. In that case, it adds a notice to r.Kept.
+// An outdated function must exist.
 func (r *Result) mayReplacePlace(ctx context.Context, conn *pgx.Conn) (may bool, err error) {
-	const query = `SELECT pg_has_role(proowner, 'USAGE') AND has_schema_privilege(pronamespace, 'CREATE'),
-		proowner::regrole::text FROM pg_proc WHERE pronamespace = to_regnamespace($1) AND proname = 'place' ORDER BY oid LIMIT 1`
-	var owner string
-	if err := conn.QueryRow(ctx, query, schema).Scan(&may, &owner); err != nil {
+	query := "SELECT " + replaceable + ", proname::text, proowner::regrole::text FROM pg_proc WHERE " + capture.DumpsNested +
+		" OR pronamespace = to_regnamespace($1) AND proname = 'place' AND " + outdatedPlace + " ORDER BY 1, oid LIMIT 1"
+	var name, owner string
+	if err := conn.QueryRow(ctx, query, schema).Scan(&may, &name, &owner); err != nil {
 		return false, fmt.Errorf("read the owner of tidegate.place: %w", err)
 	}
 	if !may {
-		r.Kept = append(r.Kept, "function tidegate.place is of an earlier release, and belongs to "+owner+": to update it, let a DBA run tidegate migrate up")
+		r.Kept = append(r.Kept, "function tidegate."+name+" is of an earlier release, and belongs to "+owner+": to update it, let a DBA run tidegate migrate up")
 	}
 	return may, nil
 }

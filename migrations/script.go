@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/internal/pg/anonymous"
+	"github.com/tidegate-cdc/tidegate/internal/pg/capture"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 )
 
@@ -88,6 +89,8 @@ var (
 	placeSQL string
 	//go:embed place_privileges.sql
 	placePrivilegesSQL string
+	//go:embed place_nested.sql
+	placeNestedSQL string
 )
 
 // sql returns the statements of the migration, without goose's marks. Anonymous roles get no privileges on what they create.
@@ -100,7 +103,8 @@ func (m Migration) sql() (string, error) {
 	case previousPlaceVersion:
 		text = append(text, placePrivilegesSQL...)
 	case degreesVersion: // the file has the definition of 0.4.0, whose results are the same
-		return placeSQL, nil
+		replace := "DO " + pgquote.Dollar("place", " BEGIN IF "+outdatedPlace+" THEN\n"+placeSQL+"END IF; END ") + ";\n"
+		return replace + strings.NewReplacer("{dumps}", capture.DumpsNested, "{replaceable}", replaceable).Replace(placeNestedSQL), nil
 	}
 	return anonymous.RevokeNew(gooseMark.ReplaceAllString(string(text), "")), nil
 }

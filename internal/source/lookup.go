@@ -34,6 +34,7 @@ func (s *Source) NewLookup(maxPayload int) (l *lookup.Lookup, err error) {
 		if l, err = lookup.New(s.Config.Postgres.Lookup(), s.Config.Postgres.LookupURL, s.Config.Login, s.Config.Waits, s.Log); err != nil {
 			return nil, &exitcode.Error{Code: exitcode.Usage, Err: err, Hint: "check postgres.lookup_url"}
 		}
+		l.Crashes = s.Crashes
 	}
 	return l, nil
 }

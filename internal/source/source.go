@@ -38,6 +38,8 @@ type Source struct {
 	Shared *pgsession.Shared
 	// OnlyReads lets ConnectSQL accept a standby. A command sets it if nothing is changed because of what it reads.
 	OnlyReads bool
+	// Crashes is shared by the look-ups.
+	Crashes *lookup.Crashes
 
 	Config   *config.Config
 	Log      *slog.Logger
@@ -105,7 +107,7 @@ type Outbox struct {
 
 // New returns the source for a configuration that config.Load has validated. Errors are *exitcode.Error.
 func New(cfg *config.Config, log *slog.Logger) (*Source, error) {
-	s := &Source{Config: cfg, Log: log, Slot: SlotConfig(cfg, log)}
+	s := &Source{Config: cfg, Log: log, Slot: SlotConfig(cfg, log), Crashes: lookup.NewCrashes()}
 	for i := range cfg.Outboxes {
 		o, err := s.newOutbox(&cfg.Outboxes[i], nil)
 		if err != nil {

@@ -109,6 +109,7 @@ func (r *Resources) Fork() (*Resources, error) {
 	if err != nil {
 		return nil, err
 	}
+	src.Crashes = r.Source.Crashes
 	for i, o := range src.Outboxes {
 		o.Stream = r.Source.Outboxes[i].Stream
 	}

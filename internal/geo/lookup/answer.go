@@ -12,14 +12,14 @@ import (
 func (s *session) fillGroup(ctx context.Context, rows []*Row, room int) (err error) {
 	n := 0
 	if room > 0 {
-		if n, err = s.answer(ctx, rows, room); err != nil {
+		if n, err = s.answerWarily(ctx, rows, room); err != nil {
 			return err
 		}
 	}
 	for i, r := range rows {
 		r.postponed = i >= n
 	}
-	return s.complete(ctx, rows[:n])
+	return nil
 }
 
 // answer fills the first rows of one statementKey, and returns their number, which is at least 1. It stops when their bytes reach room, and

@@ -100,6 +100,8 @@ type Lookup struct {
 	IsDropped func(context.Context, *Table) (bool, error)
 	// YieldsToLocks makes Next return PostgreSQL's lock timeout, instead of waiting until a table is free.
 	YieldsToLocks bool
+	// Crashes may be replaced before the first look-up, to share it with other Lookups.
+	Crashes *Crashes
 
 	replica   *replica // nil: only the primary is asked
 	byPrimary int      // rows of the last batch that the replica left to the primary
@@ -147,7 +149,7 @@ func newLookup(at server, log *slog.Logger) (*Lookup, error) {
 		}
 		at.login = func(_ context.Context, url string, connect func(string) error) error { return connect(url) }
 	}
-	return &Lookup{server: at, log: log, silence: silence, reach: MostRows, planLifetime: planLifetime}, nil
+	return &Lookup{Crashes: NewCrashes(), server: at, log: log, silence: silence, reach: MostRows, planLifetime: planLifetime}, nil
 }
 
 // Login supplies the current credentials, like slot.Config.Login.
@@ -161,12 +163,13 @@ type server struct {
 }
 
 // connect reads the URL and its files anew. silence replaces that of s.waits.
-func (s server) connect(ctx context.Context, silence pgsession.Silence) (conn *pgconn.PgConn, err error) {
+func (s server) connect(ctx context.Context, silence pgsession.Silence, onNotice pgconn.NoticeHandler) (conn *pgconn.PgConn, err error) {
 	s.waits.Silence = &silence
 	err = s.waits.Crowding.WaitForRoom(ctx, s.url, func() error {
 		return s.logIn(ctx, func(url string) error {
 			config, err := parseURL(url)
 			if err == nil {
+				config.OnNotice = onNotice
 				conn, err = s.waits.Open(ctx, config)
 			}
 			return pgsession.Decisive(err)
@@ -286,7 +289,8 @@ func (l *Lookup) fillWithin(ctx context.Context, rows []*Row, room int) error {
 	}
 
 	rows, l.byPrimary = l.asked, 0
-	if l.replica != nil && len(rows) > 0 {
+	if l.replica != nil && len(rows) > 0 && l.Crashes.index(rows) < 0 { // only the primary judges suspects
+		l.replica.Crashes = l.Crashes
 		rows = l.replica.answer(ctx, l, rows, room)
 		l.byPrimary = len(rows)
 	}

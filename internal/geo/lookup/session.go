@@ -27,8 +27,8 @@ const (
 )
 
 // settings are applied in addition to those of slot.SetUp. lock_timeout is shorter than the statement timeout, so that waiting
-// for a lock is not mistaken for a slow geometry. JIT costs more time than it saves here.
-var settings = []pgsession.Setting{{Name: "jit", Value: "off"}, {Name: "client_min_messages", Value: "error"}, {Name: "lock_timeout", Value: "500ms"}}
+// for a lock is not mistaken for a slow geometry. JIT costs more time than it saves here. Warnings tell why a server ends a connection.
+var settings = []pgsession.Setting{{Name: "jit", Value: "off"}, {Name: "client_min_messages", Value: "warning"}, {Name: "lock_timeout", Value: "500ms"}}
 
 // session is a connection and what was learned over it. It is closed after any error, except when the server only refuses a
 // value.
@@ -44,6 +44,11 @@ type session struct {
 	asked     *Table // the table that was queried last
 	invisible []*Row // rows of this round that were answered from a snapshot without their transaction
 
+	crashes *Crashes
+	// epoch changes when the server recovers from a crash. It is empty if it is unknown.
+	epoch string
+	// warned is set when the server has said that it ends the connection.
+	warned bool
 	// received counts the bytes of geometries and properties in this round.
 	received int
 	// timeout is the statement_timeout of the connection.
@@ -60,13 +65,14 @@ func (l *Lookup) connect(ctx context.Context) (*session, error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	s := &session{
-		log: l.log, planLifetime: l.planLifetime,
+		log: l.log, planLifetime: l.planLifetime, crashes: l.Crashes,
 		catalogs: make(map[statementKey]catalog), access: make(map[*Table]access),
 		prepared: make(map[form]string), readTime: make(map[statementKey]time.Duration),
 	}
 	silence := pgsession.Silence{After: l.silence, ProbeTimeout: probeTimeout, Login: l.server.logIn, Log: l.log}
 	var err error
-	if s.conn, err = l.server.connect(ctx, silence); err != nil {
+	onNotice := func(_ *pgconn.PgConn, n *pgconn.Notice) { s.warned = s.warned || isIntervention(n.Code) }
+	if s.conn, err = l.server.connect(ctx, silence, onNotice); err != nil {
 		return nil, classify("connect", err)
 	}
 	err = s.prepare(ctx)
@@ -92,6 +98,9 @@ func (s *session) prepare(ctx context.Context) error {
 		return err
 	}
 	s.standby = standby == "true"
+	if err := s.readEpoch(ctx); err != nil {
+		return err
+	}
 	return s.takeSnapshot(ctx)
 }
 

@@ -28,7 +28,8 @@ const (
 // numbers. GEOS gets flat, which has the simple parts of collections and surfaces, as they are published. Validity is checked
 // before the transformation, which can make a ring around a pole cross itself. Each OFFSET 0 keeps the planner from computing
 // what is below it more than once. ST_CollectionExtract leaves out empty members, because ST_PointOnSurface of points or lines with one
-// crashes the server (GEOS 3.11). Without checkValidity, valid is null.
+// crashes the server (GEOS 3.11). ST_CollectionHomogenize undoes nesting, because ST_Dump overruns its memory beyond 32 levels.
+// Without checkValidity, valid is null.
 //
 // Read it from the inside out: "admitted" stops at the limit, "loaded" unpacks each geometry once, "asked" turns curves into lines, "parted"
 // counts the bytes and splits collections and surfaces into simple parts, "flattened" chooses which form to transform, and "placed" checks
@@ -68,7 +69,8 @@ SELECT ord, CASE WHEN ord = 1 THEN pg_catalog.pg_current_snapshot()::text END,
                CASE WHEN kind NOT IN ('GEOMETRYCOLLECTION', 'POLYHEDRALSURFACE', 'TIN', 'TRIANGLE') THEN linear
                     ELSE (SELECT {gis}.ST_Collect(CASE WHEN {gis}.GeometryType(part.geom) IN ('TRIANGLE', 'TRIANGLEM')
                                                   THEN {gis}.ST_MakePolygon({gis}.ST_ExteriorRing(part.geom)) ELSE part.geom END)
-                            FROM {gis}.ST_Dump(linear) AS part WHERE NOT {gis}.ST_IsEmpty(part.geom)) END AS flat
+                            FROM {gis}.ST_Dump(CASE kind WHEN 'GEOMETRYCOLLECTION' THEN {gis}.ST_CollectionHomogenize(linear) ELSE linear END) AS part
+                           WHERE NOT {gis}.ST_IsEmpty(part.geom)) END AS flat
   FROM (SELECT ord, found, version, vals, stored, kind, COALESCE(NULLIF(stored, 0), {assume}) AS srid, {gis}.ST_MemSize(geom) AS size,
                CASE WHEN kind IN ('CIRCULARSTRING', 'COMPOUNDCURVE', 'CURVEPOLYGON', 'MULTICURVE', 'MULTISURFACE', 'GEOMETRYCOLLECTION')
                     THEN {gis}.ST_CurveToLine(geom) ELSE geom END AS linear

@@ -51,8 +51,8 @@ func checkCapture(ctx context.Context, f *Facts) []Finding {
 
 // olderPlace reports a tidegate.place that an earlier release has installed. layers is as for capture.Broken.
 func olderPlace(ctx context.Context, f *Facts, layers map[string]string) []Finding {
-	var unprojected, indirect bool
-	err := f.sql.QueryRow(ctx, "SELECT "+capture.UnprojectedPlace+", "+capture.IndirectPlace).Scan(&unprojected, &indirect)
+	var unprojected, indirect, crashing bool
+	err := f.sql.QueryRow(ctx, "SELECT "+capture.UnprojectedPlace+", "+capture.IndirectPlace+", "+capture.CrashingPlace).Scan(&unprojected, &indirect, &crashing)
 	update := step(Do, "run tidegate migrate up --url … as the owner of the function")
 	switch {
 	case err != nil:
@@ -65,6 +65,8 @@ func olderPlace(ctx context.Context, f *Facts, layers map[string]string) []Findi
 		return one(found(level, "tidegate.place is of 0.3.0 or earlier: outside EPSG:4326, consumers of an area may not be told that a feature has left", update))
 	case indirect:
 		return one(found(Warn, "tidegate.place is of 0.4.0: it is slow for large shapes, and fails for roles that may not call tidegate.previous_place", update))
+	case crashing:
+		return one(found(Warn, "tidegate.place or tidegate.previous_place is of 0.12.0 or earlier: changing a feature with deeply nested collections can crash PostgreSQL", update))
 	}
 	return nil
 }

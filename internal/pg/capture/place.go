@@ -11,3 +11,10 @@ const (
 	// IndirectPlace is that of 0.4.0, which calls tidegate.previous_place.
 	IndirectPlace = placeDigest + " = '26c78e90c100fdf3')"
 )
+
+// DumpsNested is the SQL condition that a row of pg_proc is tidegate.place or tidegate.previous_place as 0.12.0 and earlier have installed
+// them. They crash the server on deeply nested collections.
+const DumpsNested = `pronamespace = to_regnamespace('tidegate') AND proname IN ('place', 'previous_place') AND strpos(prosrc, 'ST_Dump(shape) WHERE NOT') > 0`
+
+// CrashingPlace is the SQL condition that such a function exists.
+const CrashingPlace = "EXISTS (SELECT FROM pg_proc WHERE " + DumpsNested + ")"
