@@ -127,6 +127,9 @@ func (p prover) testCheckpoint(t *testing.T) {
 		if refused := err != nil; refused != (want != "") || (refused && !strings.Contains(err.Error(), want)) {
 			t.Errorf("%s, with retention.keep %v: got %v, want %q", name, p.Source.Config.Retention.Keep, err, want)
 		}
+		if end := p.now.Add(time.Second).UTC().Format(time.RFC3339); name == "a younger loss" && !strings.Contains(exitcode.Hint(err), "again from "+end) {
+			t.Errorf("the hint %q does not say that the pause ends at %s", exitcode.Hint(err), end)
+		}
 	}
 	wantRefusal("no checkpoint", "there is none")
 

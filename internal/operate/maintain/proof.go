@@ -191,7 +191,7 @@ func (m *Maintainer) readCheckpoint(ctx context.Context, conn *publish.Conn, srv
 		return nil, m.unproven("rows older than the slot are still being published", "wait until tidegate run or tidegate replay has published them")
 	case m.now.Sub(cp.AcceptedAt) < m.Source.Config.Retention.Keep:
 		return nil, m.unproven("a loss was accepted at "+cp.AcceptedAt.UTC().Format(time.RFC3339)+", and the rows may be the only copies",
-			"run tidegate verify --repair; rows are deleted again when retention.keep has passed since then")
+			"wait: rows are deleted again from "+cp.AcceptedAt.Add(m.Source.Config.Retention.Keep).UTC().Format(time.RFC3339)+" on, when retention.keep has passed")
 	case cp.Confirmable < upto:
 		return nil, m.unproven(fmt.Sprintf("it ends at %s, but the slot is confirmed up to %s", cp.Confirmable, srv.Slot.Confirmed), incident.SlotAhead.Advice())
 	}
