@@ -226,10 +226,10 @@ func nextAttempt(e *inboxes.Event) string {
 	switch {
 	case e.RetryAt == nil:
 		return "on retry"
-	case time.Until(*e.RetryAt) < time.Second: // Its request may be under way.
+	case e.RetryAt.Sub(e.ReadAt) < time.Second: // Its request may be under way.
 		return "now"
 	}
-	return "in " + age(time.Until(*e.RetryAt))
+	return "in " + age(e.RetryAt.Sub(e.ReadAt))
 }
 
 func printInboxEvents(out *screen.Screen, events []inboxes.Event) {
@@ -240,7 +240,7 @@ func printInboxEvents(out *screen.Screen, events []inboxes.Event) {
 			problem = "none: it is waiting, and has not failed"
 		}
 		table = append(table, []string{
-			fmt.Sprint(e.ID), shortAggregate(&e), age(time.Since(e.ParkedAt)), fmt.Sprint(e.Attempts), nextAttempt(&e), fmt.Sprint(e.Waiting), problem,
+			fmt.Sprint(e.ID), shortAggregate(&e), age(e.ReadAt.Sub(e.ParkedAt)), fmt.Sprint(e.Attempts), nextAttempt(&e), fmt.Sprint(e.Waiting), problem,
 		})
 	}
 	out.Table([]string{"ID", "AGGREGATE", "AGE", "ATTEMPTS", "NEXT", "WAITING", "ERROR"}, table)

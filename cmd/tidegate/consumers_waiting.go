@@ -2,7 +2,6 @@ package main
 
 import (
 	"fmt"
-	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/operate/inboxes"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
@@ -34,7 +33,7 @@ func (c *inboxCmd) listWaiting() {
 func printWaitingEvents(out *screen.Screen, events []inboxes.Event) {
 	var table [][]string
 	for _, e := range events {
-		table = append(table, []string{fmt.Sprint(e.ID), shortAggregate(&e), age(time.Since(e.ParkedAt)), fmt.Sprint(e.Waiting), short.Text(e.Event, 200)})
+		table = append(table, []string{fmt.Sprint(e.ID), shortAggregate(&e), age(e.ReadAt.Sub(e.ParkedAt)), fmt.Sprint(e.Waiting), short.Text(e.Event, 200)})
 	}
 	out.Table([]string{"ID", "AGGREGATE", "AGE", "WAITING", "EVENT"}, table)
 }

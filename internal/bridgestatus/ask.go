@@ -99,5 +99,6 @@ func askOne(ctx context.Context, at, address string) (*Status, error) {
 	if err := json.NewDecoder(io.LimitReader(answer.Body, 1<<20)).Decode(&s); err != nil || answer.StatusCode != http.StatusOK {
 		return nil, fmt.Errorf("request status from bridge at %s: unexpected response (HTTP %d)", at, answer.StatusCode)
 	}
+	s.useClock(time.Now())
 	return &s, nil
 }

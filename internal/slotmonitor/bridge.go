@@ -15,8 +15,10 @@ import (
 // Bridge is what a running bridge reports about itself. Where rows wait in the pipeline cannot be seen in the database.
 type Bridge struct {
 	// At is when the pipeline last reported.
-	At     time.Time `json:"at"`
-	Source string    `json:"source"`
+	At time.Time `json:"at"`
+	// Silent is how long ago that was, in whole seconds of the bridge's own clock.
+	Silent Number `json:"silent_seconds,omitempty"`
+	Source string `json:"source"`
 	// Slot is empty if the source polls its tables.
 	Slot string `json:"slot,omitempty"`
 	// Role is starting, standby or active.

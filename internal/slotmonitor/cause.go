@@ -234,7 +234,7 @@ func slow(f Facts) (Cause, bool) {
 		return Cause{}, false
 	}
 
-	if quiet := f.View.At.Sub(b.At); quiet > silentBridge && !b.At.IsZero() {
+	if quiet := b.Silent.Duration(); quiet > silentBridge {
 		return Cause{Kind: CauseSlow, Text: "the pipeline has not responded for " + units.Span(quiet)}, true
 	}
 	for _, what := range []string{health.ProblemPublish, health.ProblemConsumers, health.ProblemLookup, health.ProblemCheckpoint, health.ProblemParking, health.ProblemDrift} {

@@ -17,6 +17,8 @@ type markedRow struct {
 	table string
 	// zoneless means that the time zone of Ready is only assumed.
 	zoneless bool
+	// readAt is when the row was read.
+	readAt time.Time
 }
 
 // knownUntil says up to when the records in NATS account for marked rows.
@@ -52,9 +54,9 @@ func (r markedRow) isStoredAfter(moment time.Time) bool {
 	const rounding, clockSlack, zoneSlack = time.Second, time.Minute + time.Second, 15 * time.Hour
 	switch {
 	case r.Marked.IsZero() && r.zoneless:
-		return r.Ready.After(moment.Add(zoneSlack)) && r.Ready.Before(time.Now().Add(zoneSlack))
+		return r.Ready.After(moment.Add(zoneSlack)) && r.Ready.Before(r.readAt.Add(zoneSlack))
 	case r.Marked.IsZero():
-		return r.Ready.After(moment.Add(clockSlack)) && r.Ready.Before(time.Now().Add(clockSlack))
+		return r.Ready.After(moment.Add(clockSlack)) && r.Ready.Before(r.readAt.Add(clockSlack))
 	case r.Ready.IsZero() || r.Marked.Sub(r.Ready) <= time.Millisecond:
 		return r.Marked.After(moment.Add(clockSlack))
 	}

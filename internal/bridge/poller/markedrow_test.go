@@ -37,7 +37,7 @@ func TestWhichMarkedRowsAreExpectedInTheStream(t *testing.T) {
 		"a status, later than every zone": {ready: 16 * time.Hour, zoneless: true, stored: true, unknown: true, afterDecision: true},
 		"no time at all":                  {unknown: true},
 	} {
-		r := markedRow{MarkedRow: outboxsql.MarkedRow{Ready: at(c.ready), Marked: at(c.marked)}, zoneless: c.zoneless}
+		r := markedRow{MarkedRow: outboxsql.MarkedRow{Ready: at(c.ready), Marked: at(c.marked)}, zoneless: c.zoneless, readAt: time.Now()}
 		got := [...]bool{r.isStoredAfter(moment), r.isMarkedAfter(knownUntil{moment, false}), r.isMarkedAfter(knownUntil{moment, true})}
 		if want := [...]bool{c.stored, c.unknown, c.afterDecision}; got != want {
 			t.Errorf("%s: got %v, want %v", name, got, want)

@@ -84,6 +84,8 @@ type rollbackSearch struct {
 	streams map[string]*markedStream
 	// natsToPostgres is what has to be added to a time of NATS to get that of PostgreSQL. It errs towards later times, which excuse more rows.
 	natsToPostgres time.Duration
+	// hereToPostgres is the same for a time of this machine.
+	hereToPostgres time.Duration
 }
 
 // markedStream holds the rows that are looked for in one stream.
@@ -194,7 +196,7 @@ func (s *rollbackSearch) readRows(ctx context.Context, outboxes []*source.Outbox
 	return nil
 }
 
-// readClocks sets natsToPostgres, and returns the next transaction id.
+// readClocks sets natsToPostgres and hereToPostgres, and returns the next transaction id.
 func (s *rollbackSearch) readClocks(ctx context.Context, sql *pgx.Conn) (nextXID uint64, err error) {
 	bucket, err := s.res.Conn.JetStream().Stream(ctx, publish.ParkedStream)
 	if err != nil {
@@ -202,6 +204,7 @@ func (s *rollbackSearch) readClocks(ctx context.Context, sql *pgx.Conn) (nextXID
 	}
 	var now time.Time
 	err = sql.QueryRow(ctx, "SELECT clock_timestamp(), "+outboxsql.NextXID).Scan(&now, &nextXID)
+	s.hereToPostgres = time.Until(now)
 	if inNATS := bucket.CachedInfo().TimeStamp; !inNATS.IsZero() {
 		s.natsToPostgres = now.Sub(inNATS)
 	}
@@ -236,7 +239,7 @@ func (s *rollbackSearch) readRowsOf(ctx context.Context, sql *pgx.Conn, o *sourc
 	known.at = known.at.Add(s.natsToPostgres)
 	known = known.with(moved, !moved.IsZero())
 	for _, r := range last {
-		if row := (markedRow{r, t.Name, t.Times().CreatedWithoutZone()}); row.isMarkedAfter(known) {
+		if row := (markedRow{r, t.Name, t.Times().CreatedWithoutZone(), time.Now().Add(s.hereToPostgres)}); row.isMarkedAfter(known) {
 			marked.rows = append(marked.rows, row)
 		}
 	}

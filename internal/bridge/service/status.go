@@ -23,10 +23,11 @@ type slotReport struct {
 type reported struct {
 	report *slotmonitor.Report
 	err    error
+	at     time.Time // by this machine's clock, unlike the time in report
 }
 
 func (s *slotReport) set(reports []slotmonitor.Report, err error) {
-	r := &reported{err: err}
+	r := &reported{err: err, at: time.Now()}
 	if len(reports) > 0 {
 		r.report = &reports[0]
 	}
@@ -38,6 +39,7 @@ func (s *slotReport) set(reports []slotmonitor.Report, err error) {
 func (s *Service) Status() bridgestatus.Status {
 	status := bridgestatus.Status{Bridge: s.bridgeStatus(), Backlog: s.metrics.Slot.Polled(), Tables: s.metrics.Tables.Get(), Unsent: s.metrics.Unsent.Get()}
 	status.Uptime = slotmonitor.Number(time.Since(processStarted).Seconds())
+	status.Now = time.Now()
 	status.Verified = s.metrics.Verified.Get()
 	if report := s.metrics.Consumers.Get(); report != nil {
 		status.Consumers = report.Digest()
@@ -51,6 +53,7 @@ func (s *Service) Status() bridgestatus.Status {
 	}
 	if last := s.lastReport.last.Load(); last != nil {
 		status.Slot, status.Server = last.report, s.metrics.Slot.Server()
+		status.SlotAge = wholeSecondsSince(last.at)
 		if last.err != nil {
 			status.SlotUnknown = last.err.Error()
 		}
@@ -70,6 +73,9 @@ func (s *Service) bridgeStatus() slotmonitor.Bridge {
 	g.Role = string(r.Role)
 	g.Holder = r.Holder
 	g.Ready = r.Ready
+	if !g.At.IsZero() {
+		g.Silent = wholeSecondsSince(g.At)
+	}
 	if s.source.Polls() {
 		g.Slot = ""
 	}
@@ -97,6 +103,10 @@ func (s *Service) bridgeStatus() slotmonitor.Bridge {
 	g.CheckpointAge = slotmonitor.Number(s.metrics.CheckpointAge())
 	g.Heartbeat = s.metrics.Heartbeat.Seconds(time.Now())
 	return g
+}
+
+func wholeSecondsSince(t time.Time) slotmonitor.Number {
+	return slotmonitor.Number(time.Since(t).Truncate(time.Second).Seconds())
 }
 
 // withLostNATS puts an outage of NATS in front of the problems that follow from it. Only the pipeline of a slot reports it by itself.

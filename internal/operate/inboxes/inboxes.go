@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/nats-io/nats.go/jetstream"
@@ -99,6 +100,8 @@ type Event struct {
 	NotFailed bool `json:"not_failed,omitempty"`
 	// MayBeApplied is set if the event was Discarded after a request that the application may still complete.
 	MayBeApplied bool `json:"may_be_applied,omitempty"`
+	// ReadAt is when the event was read. Like its other times, it is by the database's clock.
+	ReadAt time.Time `json:"-"`
 }
 
 // The outcomes.
@@ -112,9 +115,13 @@ const (
 // Parked returns the failed events.
 func (in *Inbox) Parked(ctx context.Context) ([]Event, error) {
 	all, err := in.consumer.Parked(ctx)
+	var now time.Time
+	if err == nil && len(all) > 0 {
+		err = in.pool.QueryRow(ctx, "SELECT now()").Scan(&now)
+	}
 	events := []Event{}
 	for _, p := range all {
-		events = append(events, Event{Parked: p})
+		events = append(events, Event{Parked: p, ReadAt: now})
 	}
 	return events, in.explain(err, "read the parked events of")
 }

@@ -94,7 +94,7 @@ func recentSlot(answer *bridgestatus.Status, interval time.Duration) *slotmonito
 	if answer.Slot == nil || answer.SlotUnknown != "" {
 		return nil
 	}
-	if time.Since(answer.Slot.At).Abs() >= 3*interval+time.Minute {
+	if answer.SlotAge.Duration() >= 3*interval+time.Minute {
 		return nil
 	}
 	return answer.Slot

@@ -28,8 +28,9 @@ func TestOnlyARecentReportOnTheSlotIsBelieved(t *testing.T) {
 		age     time.Duration
 		unknown string
 		want    bool
-	}{{0, "", true}, {0, "refused", false}, {5 * time.Minute, "", false}, {-time.Hour, "", false}} {
-		answer := &bridgestatus.Status{Slot: &slotmonitor.Report{At: time.Now().Add(-c.age)}, SlotUnknown: c.unknown}
+	}{{0, "", true}, {0, "refused", false}, {5 * time.Minute, "", false}} {
+		byOtherClock := &slotmonitor.Report{At: time.Now().Add(time.Hour)}
+		answer := &bridgestatus.Status{Slot: byOtherClock, SlotAge: slotmonitor.Number(c.age.Seconds()), SlotUnknown: c.unknown}
 		if got := recentSlot(answer, time.Minute) != nil; got != c.want {
 			t.Errorf("%+v: got %t", c, got)
 		}
