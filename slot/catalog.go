@@ -102,6 +102,19 @@ func (t *catalogTable) equal(o *catalogTable) bool {
 	return t.oid == o.oid && t.droppedBefore == o.droppedBefore && sameStorage && maps.Equal(t.covers, o.covers)
 }
 
+// Recreated reports whether each table of c has been replaced by another of its name. c may be nil.
+func (c *Catalog) Recreated(now *Catalog) bool {
+	if c == nil || len(c.tables) == 0 {
+		return false
+	}
+	for name, was := range c.tables {
+		if is := now.tables[name]; is == nil || is.oid == was.oid {
+			return false
+		}
+	}
+	return true
+}
+
 // Compare returns a *DriftError if rows may have been missing from the stream between c and now,
 // although EnsurePublication finds nothing to fix. Other tables may come and go. Changes that do not
 // affect the publication are not drift either: indexes, statistics, vacuum, privileges, columns. Only the first difference is reported.

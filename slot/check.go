@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/tidegate-cdc/tidegate/internal/incident"
 )
 
 // Check returns a *RefusedError or *LostError if the slot cannot be used, or created, on this
@@ -71,8 +73,11 @@ func (s *State) check(c Config, database string) error {
 		return refuse(fmt.Sprintf("its output plug-in is %s, not %s", s.Plugin, Plugin),
 			"set slot.name to another name")
 	case s.Database != database:
-		return refuse(fmt.Sprintf("it belongs to database %s, not %s", s.Database, database),
-			"set slot.name to another name, or change the database in postgres.url to "+s.Database)
+		return &RefusedError{
+			Check: "slot " + c.Slot, Seen: fmt.Sprintf("it belongs to database %s, not %s", s.Database, database), OtherDatabase: true,
+			Fix: "if this database has taken the name of that one, run " + incident.Command + ". If the slot is another source's, set slot.name to another name. " +
+				"If postgres.url names the wrong database, correct it",
+		}
 	case s.Temporary:
 		return refuse("it is temporary", "set slot.name to another name")
 	case s.TwoPhase:

@@ -38,6 +38,8 @@ type RefusedError struct {
 	Table string
 	// FixIsSQL is set if Fix is nothing but statements, and perhaps a comment after them.
 	FixIsSQL bool
+	// OtherDatabase is set if the slot belongs to another database of the server.
+	OtherDatabase bool
 	// NoReplicaIdentity is set if UPDATE and DELETE of Table would fail in a publication.
 	NoReplicaIdentity bool
 	// SnapshotTooLarge is set if the snapshot of a new slot cannot be exported. Another attempt may succeed.

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"strconv"
 
 	"github.com/jackc/pgx/v5"
 
@@ -37,6 +38,8 @@ type Server struct {
 type State struct {
 	Type, Plugin, Database string
 	Temporary, TwoPhase    bool
+	// DatabaseOID is that of Database. It is 0 for a physical slot.
+	DatabaseOID uint32
 	// ActivePID is 0 if no session holds the slot.
 	ActivePID          int
 	Confirmed, Restart decoder.LSN
@@ -128,6 +131,8 @@ func readSlot(ctx context.Context, conn *pgx.Conn, name string) (*State, error) 
 		Type: row.Type, Plugin: row.Plugin, Database: row.Database, Temporary: row.Temporary, TwoPhase: row.TwoPhase, ActivePID: row.PID,
 		WALStatus: row.WALStatus, Invalidation: row.Invalidation(),
 	}
+	oid, _ := strconv.ParseUint(row.DatabaseOID, 10, 32)
+	s.DatabaseOID = uint32(oid)
 	s.Confirmed, s.Restart, err = row.Positions()
 	return s, err
 }

@@ -100,7 +100,7 @@ func (t *planText) printDetails(r *recovery.Recovery) {
 		return
 	}
 	printSteps(t.out, "Nothing was changed. Recovery steps:", brief.Steps)
-	if slices.ContainsFunc(r.Happened, mayBeReset) {
+	if r.State.Recreated {
 		t.out.Say("If this is a reset in development, start afresh instead: see %s.", incident.AfreshGuide)
 	}
 }
@@ -157,11 +157,6 @@ func printAllCosts(out *screen.Screen, p *incident.Plan, s *incident.State, name
 	printCosts("Not restored:", losses)
 	printCosts("To check:", checks)
 	printCosts("May arrive twice:", p.Twice)
-}
-
-// mayBeReset reports whether an ORM's reset of the database causes such an incident.
-func mayBeReset(i incident.Incident) bool {
-	return i.Kind == incident.PublicationAltered || i.Kind == incident.OtherDatabase
 }
 
 // printNoIncident says how much a comparison has seen that has found nothing.

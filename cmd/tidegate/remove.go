@@ -12,7 +12,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
-	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/operate/remove"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
@@ -153,8 +152,7 @@ func adviseOnPlan(cmd *cobra.Command, p *remove.Plan) string {
 		return "--force deletes the messages in " + strings.Join(p.WithMessages, ", ") + " for good, also those that a consumer has not read. If none is needed, run: " +
 			sameCommand(cmd, "yes", "force") + " --yes " + p.Source + " --force"
 	}
-	return "to uninstall, resolve the risks, or accept them as tidegate remove --help says. To go on publishing after an incident, use tidegate recover" +
-		incident.AfterReset
+	return "to uninstall, resolve the risks, or accept them as tidegate remove --help says. To go on publishing after an incident, use tidegate recover"
 }
 
 // removalExitError returns the error that carries the exit code. acted means that the plan was applied, so yes without it means that risks were

@@ -2,8 +2,6 @@
 // and carries out the Plan. Errors and reports that have seen one incident take their advice from here.
 package incident
 
-import "slices"
-
 // Kind is a kind of incident.
 type Kind string
 
@@ -54,14 +52,10 @@ func (k Kind) Headline() string { return headlines[k] }
 
 // Advice returns the hint for an error or a report that has found this incident. It is the same whatever else has happened.
 func (k Kind) Advice() string {
-	advice := k.Headline() + ": " + Command + " shows what can be restored, and with --yes restores it"
-	if slices.Contains([]Kind{SlotMissing, CheckpointLost, OtherDatabase, HistoryDiverged, PublicationAltered, StreamLost, BucketLost}, k) {
-		advice += AfterReset
-	}
-	return advice
+	return k.Headline() + ": " + Command + " shows what can be restored, and with --yes restores it"
 }
 
-// AfterReset follows the advice for an incident that a reset of a server looks like.
+// AfterReset follows the advice only if the source's tables are known to have been created again. A reset deletes events.
 const AfterReset = ". To start afresh after a reset in development, use tidegate remove --reset: see " + AfreshGuide
 
 // AfreshGuide explains how to start afresh after a reset in development.

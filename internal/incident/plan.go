@@ -22,7 +22,7 @@ type Plan struct {
 // Action is what a step does.
 type Action string
 
-// The actions, in the order in which a plan has them.
+// The actions, in the order in which a plan has them. Only the slot of another database is dropped before Accept.
 const (
 	Wait           Action = "wait"
 	Grant          Action = "grant"
@@ -114,7 +114,11 @@ func happened(s *State) []Incident {
 	case Lost, Stuck:
 		all = append(all, SlotLost.Incident(s.SlotWhy))
 	case Missing:
-		all = append(all, SlotMissing.Incident(""))
+		missing := SlotMissing.Incident("")
+		if s.SlotLeftIn != "" {
+			missing.What = "the slot has stayed with database " + s.SlotLeftIn + ", whose former name this database has taken"
+		}
+		all = append(all, missing)
 	case Polled, Free, Held:
 	}
 	if s.Phase == Replaying {
@@ -185,6 +189,9 @@ func (p *Plan) prepare(s *State) {
 		}
 	}
 
+	if s.SlotLeftIn != "" { // first, because only the present checkpoint shows whose slot it is
+		p.add(DropSlot, "drop slot %s of database %s; unpublished events that only that database has stay unpublished", s.SlotName, s.SlotLeftIn)
+	}
 	if s.needsAccept() {
 		p.add(Accept, "record which rows may be missing, and accept the present state of database and streams")
 	}

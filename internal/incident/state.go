@@ -11,7 +11,11 @@ type State struct {
 	SlotName string
 	// SlotWhy says why the slot is lost, and how to prevent that.
 	SlotWhy string
-	Phase   Phase
+	// SlotLeftIn names the database that has the source's slot, if this one has taken its former name. Slot is then Missing.
+	SlotLeftIn string
+	// Recreated means that the source's tables, or its database, were dropped and created again, as by a reset in development.
+	Recreated bool
+	Phase     Phase
 	// KeepsSlot means that an interrupted replay goes on with its slot, because only that has the events of deleted rows.
 	KeepsSlot bool
 	// Unused means that neither PostgreSQL nor NATS has a trace of the source.

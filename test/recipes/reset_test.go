@@ -287,3 +287,19 @@ func TestResetThatIsRefusedDeletesNothing(t *testing.T) {
 		messages(t, p.nats.JetStream(t), "OUTBOX", 1)
 	})
 }
+
+// A reset deletes events, so an incident that has left the tables alone must not lead to it.
+func TestOnlyRecreatedTablesLeadToAReset(t *testing.T) {
+	withProject(t, func(t *testing.T, p project) {
+		incident := "REVOKE ALL ON outbox FROM app"
+		if p.kind == "wal" {
+			incident = "ALTER PUBLICATION tidegate SET (publish = 'update')"
+		}
+		testkit.Exec(t, p.url, incident)
+		refused := p.start("tidegate run; tidegate doctor; tidegate status; tidegate recover")
+		refused.Wait(t, time.Minute)
+		if out := refused.Log(); !strings.Contains(out, "what to do:") || strings.Contains(out, "afresh") {
+			t.Errorf("want a refusal without the advice to start afresh:\n%s", out)
+		}
+	})
+}

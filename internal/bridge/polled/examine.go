@@ -11,7 +11,6 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
-	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/pg/privilege"
@@ -36,8 +35,6 @@ type Problem struct {
 	AddsColumn bool
 	// denied is set if a grant fixes the problem.
 	denied bool
-	// ungranted is set if the role may neither read nor write the table, as after a reset that has created it again.
-	ungranted bool
 	// readOnly is set if the role may read the table, but not mark or delete its rows.
 	readOnly bool
 }
@@ -62,11 +59,7 @@ func (p *Problem) Hint() string {
 }
 
 func (p *Problem) refusal(table string) error {
-	hint := p.Hint()
-	if p.ungranted {
-		hint += incident.AfterReset
-	}
-	return &exitcode.Error{Code: exitcode.Usage, Err: fmt.Errorf("poll outbox %s: %s", table, p.Seen), Hint: hint, Denied: p.denied}
+	return &exitcode.Error{Code: exitcode.Usage, Err: fmt.Errorf("poll outbox %s: %s", table, p.Seen), Hint: p.Hint(), Denied: p.denied}
 }
 
 // Table is an outbox that can be polled.
@@ -173,7 +166,7 @@ func ExamineTable(ctx context.Context, sql *pgx.Conn, t *outboxsql.Table) (a out
 		}
 		found = append(found, &Problem{
 			Seen: "role " + a.Role + " may not read and " + Finishes(t.Marks) + " its rows", Grants: grants,
-			denied: true, ungranted: !a.Reads && !a.Writes, readOnly: a.Reads,
+			denied: true, readOnly: a.Reads,
 		})
 	}
 	if a.RowSecurity {

@@ -10,9 +10,11 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/polled"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/pg/sqlcaution"
@@ -249,10 +251,27 @@ func (t *table) examine(ctx context.Context, s survey) (*opening, error) {
 		// lockTable then reports the missing grant, and stops only this outbox.
 		opened, mild, err = polled.OpenReadOnly(ctx, t.db.Conn, s.described, t.Outbox)
 	}
+	if refusal, is := errors.AsType[*exitcode.Error](err); is && refusal.Denied && t.wasRecreated(ctx, s) {
+		refusal.Hint += incident.AfterReset
+	}
 	if err != nil {
 		return nil, err
 	}
 	return &opening{Table: opened, mild: mild, layout: layout, newestRecords: &sync.Map{}, agreedAt: &atomic.Pointer[time.Time]{}}, nil
+}
+
+// wasRecreated reports whether the outbox was published from another table of its name. It is false if that cannot be read.
+func (t *table) wasRecreated(ctx context.Context, s survey) bool {
+	described, err := polled.TableOf(s.described, t.Outbox)
+	if err != nil {
+		return false
+	}
+	now, err := described.KeyForm()
+	if err != nil {
+		return false
+	}
+	was, err := records.Of(t.res.Source, t.res.Conn).StoredIDs(ctx, t.Outbox)
+	return err == nil && was.Keys.Relation != 0 && !now.SameTable(was.Keys)
 }
 
 // admit hands an outbox that has passed all checks to the workers. It warns if polling will be slow, or the order inexact. It also pins the

@@ -63,3 +63,14 @@ func (r Relation) Foreign() bool { return r == OtherSlot || r == OtherDatabase }
 func Named(srv *slot.Server, name string) *Server {
 	return &Server{Identity: publish.Identity{SystemID: srv.SystemID, DatabaseOID: srv.DatabaseOID, Database: srv.Database, Slot: name}, NoSlot: srv.Slot == nil}
 }
+
+// HasLeftSlot reports whether a checkpoint, which may be nil, proves that the slot in another database is the source's own: the source
+// was published from that database, under the name that this one has now. A slot that a process holds is never taken for that.
+func HasLeftSlot(cp *publish.Checkpoint, srv *slot.Server, name string) bool {
+	if cp == nil || srv.Slot == nil || srv.Slot.ActivePID != 0 || srv.Slot.DatabaseOID == srv.DatabaseOID {
+		return false
+	}
+	former := Named(srv, name)
+	former.Identity.DatabaseOID = srv.Slot.DatabaseOID
+	return Relate(cp, former) == Same
+}

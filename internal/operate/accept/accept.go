@@ -37,6 +37,7 @@ type Acceptance struct {
 	server        owner.Server
 	oldCheckpoint *publish.Checkpoint // as Read has found it; nil if there was none
 	oldSlot       *slot.State         // likewise
+	elsewhere     *slot.Server        // the server, if the slot of that name belongs to another of its databases; otherwise nil
 	refusal       error               // why tidegate accept cannot apply the plan by itself
 
 	// The other fields say what Apply or ApplyToRestore writes besides the checkpoint.

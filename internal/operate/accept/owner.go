@@ -78,6 +78,9 @@ func (a *Acceptance) checkAbandoned(cp *publish.Checkpoint, srv *history.Server,
 	if relation.OfSlot() {
 		return nil
 	}
+	if a.State.SlotLeftIn != "" { // its bridge would hold the slot
+		return nil
+	}
 	if a.server.Differs(cp) { // findOwner has watched that server
 		return nil
 	}

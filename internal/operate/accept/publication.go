@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/drift"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -47,6 +48,17 @@ func (a *Acceptance) checkDrift(ctx context.Context, cp *publish.Checkpoint) (*h
 	fix.Allowed = may && !unfit.Overwrites // another reader may rely on the settings that the fix replaces
 	a.State.Publication = fix
 	return &history.Finding{What: fix.Why}, nil, nil
+}
+
+// findRecreated notes whether the tables of a checkpoint, which may be nil, were created again.
+func (a *Acceptance) findRecreated(ctx context.Context, cp *publish.Checkpoint) error {
+	sql, err := a.source.ConnectSQL(ctx, "setup")
+	if err != nil {
+		return err
+	}
+	defer source.CloseSQL(ctx, sql)
+	a.State.Recreated = drift.Recreated(ctx, a.source, sql, cp)
+	return nil
 }
 
 // leaveOutDropped leaves the outboxes that were dropped out of the plan.

@@ -32,6 +32,9 @@ func (a *Acceptance) readWithSlot(ctx context.Context) error {
 		return err
 	}
 
+	if err := a.claimSlot(cp); err != nil {
+		return err
+	}
 	if err := a.leaveOutDropped(ctx); err != nil {
 		return err
 	}
@@ -108,6 +111,12 @@ func (a *Acceptance) plan(ctx context.Context, cp *publish.Checkpoint, srv *hist
 	drifted, catalog, err := a.checkDrift(ctx, ofThisDatabase)
 	if err != nil {
 		return err
+	}
+
+	if drifted != nil {
+		if err := a.findRecreated(ctx, ofThisDatabase); err != nil {
+			return err
+		}
 	}
 
 	var undone undone

@@ -2,12 +2,16 @@ package accept
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
+	"github.com/tidegate-cdc/tidegate/internal/incident"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -18,6 +22,10 @@ func (a *Acceptance) readServer(ctx context.Context) (*history.Server, error) {
 		return nil, err
 	}
 	a.oldSlot = srv.Slot
+	if isElsewhere(srv) { // see claimSlot
+		a.elsewhere = new(*srv)
+		srv.Slot = nil
+	}
 	a.setSlot(srv)
 
 	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
@@ -44,24 +52,26 @@ func (a *Acceptance) readSlotAfterWait(ctx context.Context) (*slot.Server, error
 		if err != nil {
 			return nil, err
 		}
-		if a.checkFree(srv) == nil || waiting.Err() != nil {
+		if a.checkFree(srv) == nil || isElsewhere(srv) || waiting.Err() != nil {
 			return srv, nil
 		}
 	}
 }
 
-// readSlot returns the server's state. A slot that is lost or missing is no error. Each call overwrites a.NoSlot.
+// readSlot returns the server's state. A slot that is lost, missing or in another database is no error. Each call overwrites a.NoSlot.
 func (a *Acceptance) readSlot(ctx context.Context) (*slot.Server, error) {
 	sql, srv, err := a.source.Inspect(ctx)
 	if sql != nil {
 		source.CloseSQL(ctx, sql)
 	}
 	a.NoSlot = source.LostSlot(err)
-	if err != nil && a.NoSlot == nil {
+	refused, _ := errors.AsType[*slot.RefusedError](err)
+	elsewhere := refused != nil && refused.OtherDatabase
+	if err != nil && a.NoSlot == nil && !elsewhere {
 		return nil, err
 	}
 
-	if srv.Slot == nil {
+	if srv.Slot == nil || elsewhere {
 		a.NoSlot = &slot.MissingSlotError{Slot: a.source.Slot.Slot}
 	}
 	return srv, nil
@@ -77,4 +87,30 @@ func (a *Acceptance) checkFree(srv *slot.Server) error {
 		Err:  fmt.Errorf("accept divergence: slot %s is held by pid %d: %w", a.source.Slot.Slot, srv.Slot.ActivePID, errRunning),
 		Hint: stopAll,
 	}
+}
+
+// isElsewhere reports whether the slot belongs to another database of the server.
+func isElsewhere(srv *slot.Server) bool { return srv.Slot != nil && srv.Slot.Database != srv.Database }
+
+// claimSlot returns an error if the slot belongs to another database, unless a checkpoint, which may be nil, shows that it is the source's own.
+func (a *Acceptance) claimSlot(cp *publish.Checkpoint) error {
+	srv, name := a.elsewhere, a.source.Slot.Slot
+	if srv == nil {
+		return nil
+	}
+	if history.HasLeftSlot(cp, srv, name) {
+		a.State.SlotLeftIn = srv.Slot.Database
+		return nil
+	}
+
+	refusal := &slot.RefusedError{
+		Check: "slot " + name, Seen: fmt.Sprintf("it belongs to database %s, not %s, and may be another source's", srv.Slot.Database, srv.Database),
+		Fix: "if it is, set slot.name to another name. If postgres.url names the wrong database, correct it. If this database has replaced that one, ",
+	}
+	if srv.Slot.ActivePID != 0 {
+		refusal.Fix += "stop the bridge that holds the slot, and run " + incident.Command + " again"
+	} else {
+		refusal.Fix += "run SELECT pg_drop_replication_slot(" + pgquote.Literal(name) + "), and then " + incident.Command + " again"
+	}
+	return refusal
 }

@@ -123,7 +123,13 @@ func (a *Acceptance) compareCheckpoint(cp *publish.Checkpoint, srv *history.Serv
 
 	switch relation := history.Relate(cp, srv); {
 	case !relation.OfSlot():
-		add(incident.OtherDatabase, "it names %s, and this is %s; if this is a copy of that database, do not go on, and set another source.name", cp.Identity, srv.Identity)
+		onThisServer := cp.Identity.SystemID == srv.Identity.SystemID
+		a.State.Recreated = onThisServer && relation == history.OtherDatabase && cp.Identity.Database == srv.Identity.Database && a.State.SlotLeftIn == ""
+		former := ""
+		if onThisServer && cp.Identity.Slot != srv.Identity.Slot {
+			former = ". Otherwise drop the former slot " + cp.Identity.Slot + " after the recovery, if it still exists, because it retains WAL"
+		}
+		add(incident.OtherDatabase, "it names %s, and this is %s; if this is a copy of that database, do not go on, and set another source.name%s", cp.Identity, srv.Identity, former)
 	case relation == history.Diverged:
 		add(incident.HistoryDiverged, "%s", srv.Diverged(cp).Why)
 	case relation == history.SlotAhead && a.State.Phase == incident.Streaming: // the new slot of a replay is rightly ahead

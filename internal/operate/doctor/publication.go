@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/drift"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/start"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
@@ -48,7 +49,10 @@ func (f *Facts) withDriftRecovery(ctx context.Context, tables []Finding) []Findi
 		return tables
 	}
 
-	fix := append(f.recover(), step(Do, "or, after a reset in development, start afresh instead: see %s", incident.AfreshGuide))
+	fix := f.recover()
+	if drift.Recreated(ctx, f.source, f.sql, f.checkpoint) {
+		fix = append(fix, step(Do, "or, after a reset in development, start afresh instead: see %s", incident.AfreshGuide))
+	}
 	for i := len(tables) - 1; i >= 0; i-- {
 		if tables[i].Level == Fail {
 			tables[i].Fix = append(tables[i].Fix, fix...)

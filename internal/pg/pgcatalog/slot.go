@@ -9,14 +9,16 @@ import (
 
 // SlotRow is a row of pg_replication_slots, as to_jsonb writes it. A column that is NULL, or that the server's version lacks, stays zero.
 type SlotRow struct {
-	Name      string `json:"slot_name"`
-	Type      string `json:"slot_type"`
-	Plugin    string `json:"plugin"`
-	Database  string `json:"database"`
-	Temporary bool   `json:"temporary"`
-	TwoPhase  bool   `json:"two_phase"`
-	Failover  bool   `json:"failover"`
-	Synced    bool   `json:"synced"`
+	Name     string `json:"slot_name"`
+	Type     string `json:"slot_type"`
+	Plugin   string `json:"plugin"`
+	Database string `json:"database"`
+	// DatabaseOID is a number that PostgreSQL writes as a string. It is empty for a physical slot.
+	DatabaseOID string `json:"datoid"`
+	Temporary   bool   `json:"temporary"`
+	TwoPhase    bool   `json:"two_phase"`
+	Failover    bool   `json:"failover"`
+	Synced      bool   `json:"synced"`
 
 	Active        bool       `json:"active"`
 	PID           int        `json:"active_pid"`

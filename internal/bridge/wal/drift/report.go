@@ -52,11 +52,15 @@ func (m *Monitor) driftError(err error, lastGood, now Point) error {
 	if short := new(units.Tables); short.Shortens(len(tables)) {
 		names = short.Name(tables)
 	}
+	hint := slot.Explain(err) + "; to publish the missing rows, run " + incident.Command + ", and then with --yes"
+	if m.last != nil && m.baseline.Recreated(m.last) {
+		hint += incident.AfterReset
+	}
 	return &exitcode.Error{
 		Code: exitcode.Drift,
 		Err: fmt.Errorf("%w: rows of %s committed between %s and %s may be missing in the stream; nothing after %s was confirmed",
 			err, names, lastGood, end, max(lastGood.LSN, m.confirmedAtStart)),
-		Hint: slot.Explain(err) + "; to publish the missing rows, run " + incident.Command + ", and then with --yes" + incident.AfterReset + ". " + m.missingRows(tables, lastGood.At),
+		Hint: hint + ". " + m.missingRows(tables, lastGood.At),
 	}
 }
 

@@ -156,4 +156,4 @@ func (s *Starter) refuseSlot(ctx context.Context, sql *pgx.Conn, why string) err
 }
 
 // wipedHint is for a slot that exists although NATS has no checkpoint of it.
-const wipedHint = "If NATS has lost its data, " + incident.Command + " shows what can be restored, and with --yes restores it" + incident.AfterReset
+const wipedHint = "If NATS has lost its data, " + incident.Command + " shows what can be restored, and with --yes restores it"
