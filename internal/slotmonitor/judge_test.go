@@ -253,6 +253,7 @@ func TestEachCauseIsReported(t *testing.T) {
 		{"slow look-ups", []func(*Facts){func(f *Facts) { f.Bridge.Stage = StageLookup }}, CauseSlow, "stage lookup"},
 		{"stream full", []func(*Facts){problem(health.ProblemPublish, "the stream does not accept messages: stream_full")}, CauseSlow, "publish: the stream does not accept messages"},
 		{"busy and up to date", []func(*Facts){func(f *Facts) { f.Bridge.Stage, f.Report.Unconfirmed = StagePublish, mib }}, "", ""},
+		{"the database's clock is ahead", []func(*Facts){func(f *Facts) { f.Bridge.At = noon.Add(-time.Hour) }}, "", ""},
 		{"hung pipeline", []func(*Facts){func(f *Facts) { f.Bridge.Silent = 60 }}, CauseSlow, "has not responded for 1m00s"},
 		{"budget, one hot aggregate", []func(*Facts){func(f *Facts) {
 			f.Bridge.Paused, f.Bridge.Rows, f.Bridge.HotRows, f.Bridge.Bytes, f.Bridge.Budget = true, 1000, 900, 64*mib, 64*mib

@@ -93,7 +93,7 @@ func updateOutcomes(events, failed []Event) (open int) {
 		case !stays:
 			e.Outcome = Finished
 		case now.Attempts > e.Attempts || e.Outcome == Failed:
-			e.Parked, e.Outcome = now.Parked, Failed
+			e.Parked, e.ReadAt, e.Outcome = now.Parked, now.ReadAt, Failed
 		default:
 			e.Outcome = Requested
 			open++
