@@ -1,6 +1,9 @@
 package event
 
-import "strconv"
+import (
+	"strconv"
+	"strings"
+)
 
 // SchemaError reports that a table does not fit the outbox in the configuration, for example after a schema change. It depends on
 // the table's columns only, so it occurs before any row is read.
@@ -25,7 +28,7 @@ type PoisonError struct {
 	Table string
 	// Column is "" if the error concerns no single column.
 	Column string
-	// ID is the outbox id, or "" if the id itself is the problem.
+	// ID is the outbox id from Event.ShortID, or "" if the id itself is the problem.
 	ID     string
 	Reason string
 }
@@ -42,4 +45,13 @@ func (e *PoisonError) Error() string {
 		s += "column " + e.Column + ": "
 	}
 	return s + e.Reason
+}
+
+// ShortID returns the row's id for an error or a log. Of more than 200 bytes it returns the beginning, and an ellipsis.
+func (ev *Event) ShortID() string {
+	const most = 200
+	if len(ev.ID) <= most {
+		return string(ev.ID)
+	}
+	return strings.ToValidUTF8(string(ev.ID[:most]), "") + "…"
 }

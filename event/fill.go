@@ -176,6 +176,9 @@ func (b *Binding) size(row decoder.Tuple) int {
 		case p == partID:
 			// The id is kept twice: by itself, and in the key with a time.
 			n += len(text) + len(text) + len("@-9223372036854775808")
+			if len(text) > idleMemory { // growing would copy it several times
+				n += 2 * countEscaped(text, '@', ';')
+			}
 		case p == partPayload && b.payloadOID == oidBytea:
 			n += byteaLen(text)
 		default:
@@ -191,5 +194,5 @@ func (b *Binding) size(row decoder.Tuple) int {
 }
 
 func (b *Binding) poison(ev *Event, column, reason string) *PoisonError {
-	return &PoisonError{Table: b.table.Name, Column: column, ID: string(ev.ID), Reason: reason}
+	return &PoisonError{Table: b.table.Name, Column: column, ID: ev.ShortID(), Reason: reason}
 }

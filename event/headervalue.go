@@ -54,6 +54,16 @@ func appendEscaped[T string | []byte](dst []byte, v T, separator, another byte) 
 	return append(dst, v[plain:]...)
 }
 
+// countEscaped returns how many bytes of v appendEscaped encodes.
+func countEscaped(v []byte, separator, another byte) (n int) {
+	for i, b := range v {
+		if b == separator || b == another || mustEscape(b, i == 0 || i == len(v)-1) {
+			n++
+		}
+	}
+	return n
+}
+
 // mustEscape reports whether a header value cannot hold b as it is. edge is set for the value's first and last byte.
 func mustEscape(b byte, edge bool) bool {
 	switch {

@@ -3,7 +3,6 @@ package event
 import (
 	"bytes"
 	"encoding/base64"
-	"encoding/json"
 	"fmt"
 	"slices"
 	"unicode/utf8"
@@ -138,7 +137,7 @@ func (b *Binding) read(ev *Event, r *reader, member []byte) (value []byte, why s
 	case len(r.Columns) > 0 && r.part == partAggregateID:
 		return r.composite(ev)
 	case len(r.Columns) > 0:
-		return b.object(ev, r), ""
+		return b.object(ev, r)
 	case r.Column == "":
 		return r.fallback, ""
 	}
@@ -259,33 +258,4 @@ func (r *reader) describe(why string) string {
 		return why
 	}
 	return "path " + r.Path + ": " + why
-}
-
-// object returns the columns of r as a JSON object. Values other than JSON, numbers and booleans become strings.
-func (b *Binding) object(ev *Event, r *reader) []byte {
-	buf, start := ev.buf, len(ev.buf)
-	buf = append(buf, '{')
-	for _, n := range r.inputs {
-		oid := b.inputs[n].TypeOID
-		buf = append(appendQuoted(buf, b.inputs[n].Name), ':')
-		switch text := textOf(oid, ev.inputs[n].data); {
-		case text == nil:
-			buf = append(buf, "null"...)
-		case oid == oidBool:
-			buf = fmt.Append(buf, bytes.HasPrefix(text, []byte("t")))
-		case isJSON(oid), isNumber(oid) && json.Valid(text): // not NaN
-			buf = append(buf, text...)
-		default:
-			buf = appendQuoted(buf, string(text))
-		}
-		buf = append(buf, ',')
-	}
-	buf[len(buf)-1] = '}'
-	ev.buf = buf
-	return slices.Clip(buf[start:])
-}
-
-func appendQuoted(dst []byte, text string) []byte {
-	quoted, _ := json.Marshal(text) // every string can be encoded
-	return append(dst, quoted...)
 }

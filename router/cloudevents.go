@@ -84,7 +84,7 @@ func (r *Route) cloudHeaders(ev *event.Event) {
 
 // addAttribute adds an attribute unless its value is empty.
 func (r *Route) addAttribute(name string, value []byte) {
-	if len(value) > 0 {
+	if len(value) > 0 && !r.omit(name, value) {
 		start := len(r.text)
 		r.text = event.AppendAttribute(r.text, value)
 		r.add(name, start)

@@ -2,11 +2,24 @@ package router
 
 import (
 	"bytes"
+	"fmt"
 	"strconv"
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/geometry"
 )
+
+// maxFeatureValue is the length in bytes of the longest routing key or schema version. As JSON, a text can be six times as long. The other
+// values of the row are also in headers, which have the same limit.
+const maxFeatureValue = maxHeaderBlock
+
+// checkFeatureValues returns an error if a value that only the body of a feature holds is too long.
+func (r *Route) checkFeatureValues(ev *event.Event) error {
+	if size := max(len(ev.RoutingKey), len(ev.PreviousKey), len(ev.SchemaVersion)); size > maxFeatureValue {
+		return r.poison(ev, "", fmt.Sprintf("its routing key, previous routing key or schema version has %d bytes: at most %d are allowed", size, maxFeatureValue))
+	}
+	return nil
+}
 
 // appendFeature appends the body of a feature's message: a JSON object with its members in a fixed order.
 func (r *Route) appendFeature(dst []byte, ev *event.Event, action []byte, g *geometry.Feature) []byte {

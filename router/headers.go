@@ -2,6 +2,7 @@ package router
 
 import (
 	"bytes"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -11,6 +12,9 @@ import (
 
 const headerTracestate = "tracestate"
 
+// maxHeaderBlock is the maximum size of a header block in NATS, in bytes.
+const maxHeaderBlock = 65535
+
 // field is a header whose name and value may be parts of Route.text.
 type field struct {
 	// If name is "", the name is Route.text[nameFrom:nameTo].
@@ -19,6 +23,13 @@ type field struct {
 	// If value is "", the value is Route.text[from:to].
 	value    string
 	from, to int
+	// omitted is the length of a value that was not encoded, because it is longer than a header block. A later header may still replace it.
+	omitted int
+}
+
+// size returns the bytes of f in a header block. If its value was omitted, that is a lower bound.
+func (f *field) size() int {
+	return len(f.name) + f.nameTo - f.nameFrom + len(": ") + len(f.value) + f.to - f.from + f.omitted + len("\r\n")
 }
 
 // header returns f as a Header, whose strings are parts of text if f does not have them.
@@ -36,12 +47,14 @@ func (f *field) header(text string) event.Header {
 // ownHeaders adds the bridge's own headers in their fixed order, Nats-Msg-Id first.
 func (r *Route) ownHeaders(ev *event.Event) {
 	start := len(r.text)
-	if ev.Run == "" {
-		r.text = append(append(r.text, r.table...), ev.Key...)
-	} else {
-		r.text = event.AppendMsgID(r.text, r.config.Source, r.config.Table.Name, ev.Key, ev.Run)
+	if !r.omit(event.HeaderMsgID, ev.Key) {
+		if ev.Run == "" {
+			r.text = append(append(r.text, r.table...), ev.Key...)
+		} else {
+			r.text = event.AppendMsgID(r.text, r.config.Source, r.config.Table.Name, ev.Key, ev.Run)
+		}
+		r.add(event.HeaderMsgID, start)
 	}
-	r.add(event.HeaderMsgID, start)
 
 	r.addValue(event.HeaderID, ev.ID)
 	r.addValue(event.HeaderEventType, ev.EventType)
@@ -118,7 +131,33 @@ func (r *Route) add(name string, start int) {
 	f.from, f.to = start, len(r.text)
 }
 
+// omit adds a header without its value if that is longer than a header block, and reports whether it has. Encoding can triple the size.
+func (r *Route) omit(name string, value []byte) bool {
+	if len(value) <= maxHeaderBlock {
+		return false
+	}
+	r.fields = append(r.fields, field{name: name, omitted: len(value)})
+	return true
+}
+
+// checkHeaderBlock returns an error that names the longest header if all together are too long.
+func (r *Route) checkHeaderBlock(ev *event.Event) error {
+	size := len("NATS/1.0\r\n\r\n")
+	for i := range r.fields {
+		size += r.fields[i].size()
+	}
+	if size <= maxHeaderBlock {
+		return nil
+	}
+	longest := slices.MaxFunc(r.fields, func(a, b field) int { return a.size() - b.size() })
+	name := longest.name + string(r.text[longest.nameFrom:longest.nameTo])
+	return r.poison(ev, "", fmt.Sprintf("its headers have at least %d bytes, and the longest is %.100s: at most %d are allowed", size, name, maxHeaderBlock))
+}
+
 func (r *Route) addValue(name string, value []byte) {
+	if r.omit(name, value) {
+		return
+	}
 	start := len(r.text)
 	r.text = event.AppendHeaderValue(r.text, value)
 	r.add(name, start)

@@ -1,8 +1,6 @@
 package router
 
 import (
-	"fmt"
-
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/geometry"
 )
@@ -30,11 +28,11 @@ func (r *Route) Left(m, now *event.Message, ev *event.Event, g *geometry.Feature
 	r.text = r.appendSubject(r.text[:0], ev)
 	r.key, r.cell = key, cell
 	subject := len(r.text)
-	switch {
-	case string(r.text) == now.Subject:
+	if err := r.checkLength(ev, "the subject of its previous place"); err != nil {
+		return false, err
+	}
+	if string(r.text) == now.Subject {
 		return false, nil
-	case subject > r.config.MaxSubject:
-		return false, r.poison(ev, "", fmt.Sprintf("the subject of its previous place has %d bytes: at most %d are allowed", subject, r.config.MaxSubject))
 	}
 	if err := r.checkPrefix(ev); err != nil {
 		return false, err

@@ -79,6 +79,8 @@ type Route struct {
 	// text holds the subject and the headers, before they become one string.
 	text   []byte
 	fields []field
+	// omitted counts the bytes of values that the subject in text lacks, because each is longer than a subject may be.
+	omitted int
 	// names is where checkRepeated sorts the names of the row's headers.
 	names [][]byte
 	// key is the routing key.
@@ -195,6 +197,9 @@ func (r *Route) Fill(m *event.Message, ev *event.Event, g *geometry.Feature) err
 		return r.poison(ev, "", "a feature needs H3, which is written in C, and this program was built without cgo")
 	}
 
+	if err := r.checkFeatureValues(ev); err != nil {
+		return err
+	}
 	r.locate(ev, g)
 	if r.config.Table.Changes {
 		if err := r.readKeyColumns(ev); err != nil {
@@ -205,8 +210,8 @@ func (r *Route) Fill(m *event.Message, ev *event.Event, g *geometry.Feature) err
 	r.text = r.appendSubject(r.text[:0], ev)
 	r.fields = r.fields[:0]
 	subject := len(r.text)
-	if subject > r.config.MaxSubject {
-		return r.poison(ev, "", fmt.Sprintf("its subject has %d bytes: at most %d are allowed", subject, r.config.MaxSubject))
+	if err := r.checkLength(ev, "its subject"); err != nil {
+		return err
 	}
 	if err := r.checkPrefix(ev); err != nil {
 		return err
@@ -220,6 +225,9 @@ func (r *Route) Fill(m *event.Message, ev *event.Event, g *geometry.Feature) err
 	r.mappedHeaders(ev)
 	if r.cloud != nil {
 		r.cloudHeaders(ev)
+	}
+	if err := r.checkHeaderBlock(ev); err != nil {
+		return err
 	}
 
 	// The subject and all headers share this one allocation.
@@ -243,5 +251,5 @@ func (r *Route) Fill(m *event.Message, ev *event.Event, g *geometry.Feature) err
 }
 
 func (r *Route) poison(ev *event.Event, column, reason string) error {
-	return &event.PoisonError{Table: r.config.Table.Name, Column: column, ID: string(ev.ID), Reason: reason}
+	return &event.PoisonError{Table: r.config.Table.Name, Column: column, ID: ev.ShortID(), Reason: reason}
 }

@@ -11,9 +11,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/event"
 )
 
-// maxRowHeaders is the maximum size of a header block in NATS, in bytes. A longer object cannot be published.
-const maxRowHeaders = 65535
-
 // reserved holds the prefixes of header names that a row must not use: they control the server, or are the bridge's own.
 var reserved = []string{"nats-", "tidegate-"}
 
@@ -28,8 +25,8 @@ func (r *Route) rowHeaders(ev *event.Event) error {
 	if len(rest) == 0 || string(bytes.TrimRight(rest, " \t\r\n")) == "null" {
 		return nil
 	}
-	if len(rest) > maxRowHeaders {
-		return r.badHeaders(ev, "longer than %d bytes", maxRowHeaders)
+	if len(rest) > maxHeaderBlock {
+		return r.badHeaders(ev, "longer than %d bytes", maxHeaderBlock)
 	}
 	// PHP encodes an empty map as an empty array.
 	if rest[0] == '[' && event.IsJSON(rest) && skipSpace(rest[1:])[0] == ']' {

@@ -64,7 +64,9 @@ func (r *Route) locateNow(ev *event.Event, g *geometry.Feature) {
 }
 
 // appendSubject appends ev's subject. It uses the results of locate and, for a published table, of readKeyColumns.
+// The subject is complete only if checkLength accepts it.
 func (r *Route) appendSubject(dst []byte, ev *event.Event) []byte {
+	r.omitted = 0
 	for i := range r.subject {
 		e := &r.subject[i]
 		if r.coversAll(e.token) {
@@ -76,21 +78,21 @@ func (r *Route) appendSubject(dst []byte, ev *event.Event) []byte {
 		case literal:
 			dst = append(dst, e.text...)
 		case aggregateType:
-			dst = e.appendValue(dst, ev.AggregateType)
+			dst = r.appendBounded(dst, e, ev.AggregateType)
 		case aggregateID:
-			dst = e.appendValue(dst, ev.AggregateID)
+			dst = r.appendBounded(dst, e, ev.AggregateID)
 		case eventType:
-			dst = e.appendValue(dst, ev.EventType)
+			dst = r.appendBounded(dst, e, ev.EventType)
 		case routingKey:
-			dst = e.appendValue(dst, r.key)
+			dst = r.appendBounded(dst, e, r.key)
 		case column:
 			value := ev.Column(e.text)
 			if e.orType && len(value) == 0 {
 				value = ev.EventType
 			}
-			dst = e.appendValue(dst, value)
+			dst = r.appendBounded(dst, e, value)
 		case keyColumn:
-			dst = AppendToken(dst, e.value)
+			dst = r.appendBounded(dst, &element{}, e.value)
 		case h3Cells:
 			dst = geometry.AppendCellTokens(dst, r.cell, r.config.H3Resolution)
 		case partition:
@@ -98,6 +100,27 @@ func (r *Route) appendSubject(dst []byte, ev *event.Event) []byte {
 		}
 	}
 	return dst
+}
+
+// appendBounded is e.appendValue. It only counts a value that is too long for a subject, because encoding can triple its size.
+func (r *Route) appendBounded(dst []byte, e *element, v []byte) []byte {
+	if len(v) > r.config.MaxSubject {
+		r.omitted += len(v)
+		return dst
+	}
+	return e.appendValue(dst, v)
+}
+
+// checkLength returns an error if the subject that appendSubject has put into r.text is too long. what names it.
+func (r *Route) checkLength(ev *event.Event, what string) error {
+	size := len(r.text) + r.omitted
+	switch {
+	case r.omitted > 0:
+		return r.poison(ev, "", fmt.Sprintf("%s has at least %d bytes: at most %d are allowed", what, size, r.config.MaxSubject))
+	case size > r.config.MaxSubject:
+		return r.poison(ev, "", fmt.Sprintf("%s has %d bytes: at most %d are allowed", what, size, r.config.MaxSubject))
+	}
+	return nil
 }
 
 // appendValue appends v as one token, or with e.dots as one token for each part between its dots.

@@ -52,7 +52,7 @@ func (c *cellCheck) observe(log *slog.Logger, row *inflight.Row, f *geometry.Fea
 		hint += "; or, if it uses ST_Centroid, set h3_point: centroid for this outbox"
 	}
 	log.Warn("routing_key differs from the cell that the bridge computes; the old area of a moved or deleted feature may not be told",
-		"table", row.Outbox.Table.Name, "id", string(row.Event.ID), "hint", hint)
+		"table", row.Outbox.Table.Name, "id", row.Event.ShortID(), "hint", hint)
 }
 
 // hasPreviousKeyColumn reports whether an event was read with previous_routing_key. A parked row can have that column although its outbox

@@ -185,7 +185,7 @@ func (s *sender) enqueue(ctx context.Context, b *batch, from, to int) error {
 		case r.Pub.Done:
 			r.finished = true
 		case r.parked != nil && r.parked.State == parking.Discarded:
-			s.res.Log.Info("row not published: it was discarded", "table", b.Table.Name, "id", string(r.Event.ID))
+			s.res.Log.Info("row not published: it was discarded", "table", b.Table.Name, "id", r.Event.ShortID())
 			r.finished = true
 		case s.waiting[r.aggregate]:
 			// An earlier row of its aggregate stays unpublished, and this one must not overtake it.
@@ -251,7 +251,7 @@ func (s *sender) park(r *row, now time.Time) {
 	if r.parked == nil && s.parked.lacksRoom() { // no entry is written, and the row stays unpublished in its table
 		return
 	}
-	log := s.res.Log.With("error", parking.Readable(r.Unpublishable.Error()), "table", r.Outbox.Table.Name, "id", string(r.Event.ID), "hint", parking.Hint)
+	log := s.res.Log.With("error", parking.Readable(r.Unpublishable.Error()), "table", r.Outbox.Table.Name, "id", r.Event.ShortID(), "hint", parking.Hint)
 	entry := bucket.EntryOf(s.res.Config.Source.Name, r.Row, now)
 	entry.State, entry.Reason = parking.Parked, r.Unpublishable.Error()
 	entry.Aggregate = parking.AggregateOf(r.Pub.Aggregate)

@@ -144,6 +144,9 @@ func (q *requests) postponedTo(ctx context.Context, entry *parking.Row) (string,
 // hasUnpublished reports whether the row of a parked entry is still in its table and unpublished. A retry discards the entry
 // if it is not. Several rows may have the entry's order value, so the id is compared too. It uses a transaction of its own.
 func (t *table) hasUnpublished(ctx context.Context, entry *parking.Row) (found bool, err error) {
+	if t.sql.ByID && entry.HasLongKey() { // the row cannot be looked up, which does not prove that it is gone
+		return true, nil
+	}
 	if err := t.db.begin(ctx); err != nil {
 		return false, err
 	}

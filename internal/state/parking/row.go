@@ -39,7 +39,7 @@ func (s State) Unresolved() bool { return s == Parked || s == Waiting }
 // Row is an outbox row in the bucket.
 type Row struct {
 	Source, Table string
-	// Key comes from event.AppendKey. It is empty if the row has no id.
+	// Key comes from event.AppendKey. It is empty if the row has no id, or a very long one.
 	Key string
 	// Position is zero if the row was read from its table.
 	Position event.Position
@@ -84,11 +84,15 @@ type Content struct {
 }
 
 // NameOf returns the name of a row in the bucket: its position, or a hash of what identifies it in its table.
-func NameOf(table, key, run string, p event.Position) string {
+func NameOf[K string | []byte](table string, key K, run string, p event.Position) string {
 	if !p.IsZero() {
 		return p.String()
 	}
-	return "t" + hash(table+"\x00"+key+"\x00"+run)
+	sum := sha256.New()
+	for _, part := range [...][]byte{[]byte(table + "\x00"), []byte(key), []byte("\x00" + run)} {
+		sum.Write(part)
+	}
+	return "t" + hex.EncodeToString(sum.Sum(nil)[:16])
 }
 
 // AggregateOf returns the hash of an event.AggregateKey by which rows of one aggregate are found.
@@ -96,7 +100,8 @@ func AggregateOf(key []byte) string {
 	if len(key) == 0 {
 		return ""
 	}
-	return hash(string(key))
+	sum := event.AggregateDigest(key)
+	return hex.EncodeToString(sum[:16])
 }
 
 func hash(s string) string {
@@ -311,12 +316,30 @@ func (r *Row) writeID() string {
 	return string(event.AppendMsgID(nil, r.Source, r.Table, []byte(short(r.Key)), "")) + ";write=" + nuid.Next()
 }
 
-func short(s string) string {
+func short[T string | []byte](s T) string {
 	if len(s) <= maxShown {
-		return s
+		return string(s)
 	}
-	return s[:maxShown] + "…"
+	return string(s[:maxShown]) + "…"
 }
+
+// Describe sets Key and the values that name the row to an operator, as Read would return them. Rows stay in memory while they are
+// parked, and a long value may be the very reason.
+func (r *Row) Describe(ev *event.Event) {
+	if len(ev.Key) <= maxKey {
+		r.Key = string(ev.Key)
+	}
+	r.ID, r.EventType = short(ev.ID), short(ev.EventType)
+	r.DescribeAggregate(ev)
+}
+
+// DescribeAggregate is Describe for AggregateType and AggregateID.
+func (r *Row) DescribeAggregate(ev *event.Event) {
+	r.AggregateType, r.AggregateID = short(ev.AggregateType), short(ev.AggregateID)
+}
+
+// HasLongKey reports whether the row has an id, but its Key was left out.
+func (r *Row) HasLongKey() bool { return r.Key == "" && r.ID != "" }
 
 // HasAggregateID reports whether a row from Read has an aggregate id. Of a long id, only the beginning is compared.
 func (r *Row) HasAggregateID(id string) bool { return r.AggregateID == short(id) }

@@ -246,7 +246,7 @@ func (p *Parker) park(r *inflight.Row, q *parkedQueue, now time.Time) {
 
 	if r.Unpublishable != nil {
 		p.session.Log.Error("row parked: it cannot be published", "error", parking.Readable(r.Unpublishable.Error()),
-			"table", r.Outbox.Table.Name, "id", string(r.Event.ID), "position", r.Pub.Position.String(), "hint", parking.Hint)
+			"table", r.Outbox.Table.Name, "id", r.Event.ShortID(), "position", r.Pub.Position.String(), "hint", parking.Hint)
 	}
 	kept := &parkedRow{Row: p.describe(r, q), queue: q}
 	// After a restart, rows are released in the order in which the bucket has stored them. So the rows of one queue are written in one

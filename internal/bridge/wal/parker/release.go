@@ -475,7 +475,7 @@ func (p *Parker) regroup(kept *parkedRow, r *inflight.Row, now time.Time) {
 func (p *Parker) beginMove(kept *parkedRow, r *inflight.Row) (to *parkedQueue) {
 	kept.Aggregate = parking.AggregateOf(r.Pub.Aggregate)
 	kept.Late = r.Event.Late
-	kept.AggregateType, kept.AggregateID = string(r.Event.AggregateType), string(r.Event.AggregateID)
+	kept.DescribeAggregate(&r.Event)
 	if to = p.ownQueue(r); to == nil {
 		to = p.newQueue(r.Outbox, kept.Aggregate, kept.Name)
 	}
