@@ -63,3 +63,21 @@ func TestConnectionsAreOpenedInOnePlace(t *testing.T) {
 		}
 	}
 }
+
+// The defaults of net/http read 10 MiB of headers, which can take a hundred in memory.
+func TestEveryHTTPClientLimitsTheHeadersOfAnAnswer(t *testing.T) {
+	const limiter = "internal/process/httpclient"
+	for _, f := range source(t) {
+		if f.pkg == limiter || slices.ContainsFunc(outsideTheProgram, func(folder string) bool { return under(f.pkg, folder) }) {
+			continue
+		}
+		for _, use := range f.calls("net/http", "DefaultClient", "DefaultTransport", "Get", "Head", "Post", "PostForm") {
+			t.Errorf("%s uses the default client of net/http; use httpclient.Default", f.at(use))
+		}
+		for _, use := range f.calls("net/http", "Transport") {
+			if len(f.calls(module+"/"+limiter, "Limit")) == 0 {
+				t.Errorf("%s has a transport of its own; pass it to httpclient.Limit", f.at(use))
+			}
+		}
+	}
+}

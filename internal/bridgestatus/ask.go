@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
+	"github.com/tidegate-cdc/tidegate/internal/process/httpclient"
 )
 
 // askTimeout bounds the request to a bridge.
@@ -87,7 +88,7 @@ func askOne(ctx context.Context, at, address string) (*Status, error) {
 		return nil, fmt.Errorf("request status from bridge at %s: %w", at, err)
 	}
 	request.Host = at
-	answer, err := http.DefaultClient.Do(request)
+	answer, err := httpclient.Default.Do(request)
 	if failed, is := errors.AsType[*url.Error](err); is {
 		err = failed.Err // without the method and the URL
 	}

@@ -3,6 +3,8 @@ package deliver
 import (
 	"net/http"
 	"time"
+
+	"github.com/tidegate-cdc/tidegate/internal/process/httpclient"
 )
 
 // minPingInterval exists because some servers close a connection that pings often.
@@ -22,7 +24,7 @@ func newClient(o Options) *http.Client {
 		},
 	}
 	return &http.Client{
-		Transport:     transport,
+		Transport:     httpclient.Limit(transport),
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -57,5 +59,21 @@ func TestBusyHTTP2ServerNeedNotAnswerPings(t *testing.T) {
 				t.Errorf("with a timeout of %s: %s", timeout, r.reason)
 			}
 		})
+	}
+}
+
+func TestHeadersOfAnAnswerAreLimited(t *testing.T) {
+	for size, want := range map[int]kind{127 << 10: accepted, 129 << 10: broken} {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Large", strings.Repeat("a", size))
+		}))
+		t.Cleanup(server.Close)
+		a := mustApplication(t, defaultOptions())
+		a.client.Transport.(*http.Transport).DialContext = func(ctx context.Context, network, _ string) (net.Conn, error) {
+			return new(net.Dialer).DialContext(ctx, network, server.Listener.Addr().String())
+		}
+		if r := a.post(t.Context(), anyEvent); r.kind != want || want == broken && !strings.Contains(r.quoted, "headers exceeded") {
+			t.Errorf("headers of %d bytes: kind %d, want %d: %s", size, r.kind, want, r.quoted)
+		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"strings"
 	"time"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/fitness"
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/process/httpclient"
 	"github.com/tidegate-cdc/tidegate/internal/process/natstier"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
@@ -189,7 +191,7 @@ func askMonitor(ctx context.Context, monitor string) (m monitored, err error) {
 	if err != nil {
 		return m, err
 	}
-	answer, err := http.DefaultClient.Do(request)
+	answer, err := httpclient.Default.Do(request)
 	if err != nil {
 		return m, err
 	}
@@ -198,7 +200,7 @@ func askMonitor(ctx context.Context, monitor string) (m monitored, err error) {
 	if answer.StatusCode != http.StatusOK {
 		return m, fmt.Errorf("%s answers %s", monitor, answer.Status)
 	}
-	if err := json.NewDecoder(answer.Body).Decode(&m); err != nil {
+	if err := json.NewDecoder(io.LimitReader(answer.Body, 1<<20)).Decode(&m); err != nil {
 		return m, err
 	}
 	if !m.Config.SyncAlways && m.Config.SyncInterval == 0 {

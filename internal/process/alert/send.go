@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/internal/process/httpclient"
 	"github.com/tidegate-cdc/tidegate/internal/retry"
 )
 
@@ -37,6 +38,9 @@ func IsURL(text string) bool {
 
 // newClient returns a client that follows no redirect. That would turn a POST into a GET, and a login page into a success.
 func newClient(transport http.RoundTripper) *http.Client {
+	if transport == nil {
+		transport = httpclient.Default.Transport
+	}
 	return &http.Client{Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 }
 

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/process/httpclient"
 	"github.com/tidegate-cdc/tidegate/internal/sandbox/pgcluster"
 )
 
@@ -119,7 +120,7 @@ func answersOK(ctx context.Context, url string) bool {
 	if err != nil {
 		return false
 	}
-	response, err := http.DefaultClient.Do(request)
+	response, err := httpclient.Default.Do(request)
 	if err != nil {
 		return false // not listening yet
 	}
