@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/process/alert"
@@ -17,6 +18,11 @@ import (
 // check records problems with single values beyond their form, and with values that do not fit together.
 // A path keeps only its first problem, so among the checks of one path the most basic comes first. Only checkPassword changes c.
 func (l *loader) check(c *Config) {
+	l.streams = map[string]*Stream{}
+	for i := range slices.Backward(c.Streams) {
+		l.streams[c.Streams[i].Name] = &c.Streams[i]
+	}
+
 	l.checkPostgres(c)
 	l.checkSlot(c)
 	l.checkStreams(c)
@@ -37,7 +43,19 @@ func (l *loader) require(ok bool, path, reason, hint string) {
 	}
 }
 
-func matches(pattern, s string) bool { return regexp.MustCompile(pattern).MatchString(s) }
+// compiled holds the patterns of matches, some of which run for each item of a list.
+var compiled sync.Map
+
+// matches reports whether s matches a constant pattern.
+func matches(pattern, s string) bool {
+	known, _ := compiled.Load(pattern)
+	re, ok := known.(*regexp.Regexp)
+	if !ok {
+		re = regexp.MustCompile(pattern)
+		compiled.Store(pattern, re)
+	}
+	return re.MatchString(s)
+}
 
 // fitsName reports whether s has the length of a name in PostgreSQL.
 func fitsName(s string) bool { return s != "" && len(s) <= 63 }

@@ -14,8 +14,8 @@ import (
 
 func (l *loader) checkStreams(c *Config) {
 	l.require(len(c.Streams) > 0, "streams", "is an empty list", "write a stream, or remove the key for the default one")
-	names := map[string]int{}
-	for i, s := range c.Streams {
+	names, isUsed := map[string]int{}, l.usedStreams(c)
+	for i, s := range toCheck(l, c.Streams) {
 		path := fmt.Sprintf("streams[%d].", i)
 		l.require(s.Name != "", path+"name", "is missing", "write the stream's name, such as OUTBOX")
 		l.require(matches(`^[^\s.*>/\\\x00-\x20\x7f]{1,255}$`, s.Name), path+"name",
@@ -23,7 +23,7 @@ func (l *loader) checkStreams(c *Config) {
 		other, twice := names[s.Name]
 		l.require(!twice, path+"name", fmt.Sprintf("is also the name of streams[%d]", other), "give every stream a name of its own")
 		names[s.Name] = i
-		l.require(l.isUsed(c, s.Name), path+"name", "is not used by any outbox", "remove the stream, or name it in the outbox that publishes to it")
+		l.require(isUsed(s.Name), path+"name", "is not used by any outbox", "remove the stream, or name it in the outbox that publishes to it")
 
 		l.require(!l.isGiven(path+"replicas") || s.Replicas >= 1 && s.Replicas <= 5, path+"replicas", "is not between 1 and 5", "write 1, or 3 on a cluster")
 		l.checkMaxBytes(path+"max_bytes", s.MaxBytes)
@@ -45,21 +45,24 @@ func (l *loader) checkMaxBytes(path string, size int64) {
 	l.require(size == 0 || size >= 64<<10, path, "is less than 64KiB", "write a larger size, such as 256MiB, or remove the key")
 }
 
-// isUsed reports whether an outbox or a table names the stream. It is also true where another problem is the cause: an outbox's own stream
-// setting is invalid, or there is neither an outbox nor a table.
-func (l *loader) isUsed(c *Config, stream string) bool {
+// usedStreams returns a function that reports whether an outbox or a table names a stream. It is also true where another problem is the
+// cause: an outbox's own stream setting is invalid, or there is neither an outbox nor a table.
+func (l *loader) usedStreams(c *Config) func(stream string) bool {
+	named, all := map[string]bool{}, len(c.Outboxes)+len(c.Tables) == 0
 	for i, o := range c.Outboxes {
-		if o.Stream == stream || l.failed[fmt.Sprintf("outboxes[%d].stream", i)] {
-			return true
-		}
+		named[o.Stream] = true
+		all = all || l.failed[fmt.Sprintf("outboxes[%d].stream", i)]
 	}
-	return len(c.Outboxes)+len(c.Tables) == 0 || slices.ContainsFunc(c.Tables, func(t Table) bool { return t.Stream == stream })
+	for _, t := range c.Tables {
+		named[t.Stream] = true
+	}
+	return func(stream string) bool { return all || named[stream] }
 }
 
 func (l *loader) checkOutboxes(c *Config) {
 	l.require(len(c.Outboxes)+len(c.Tables) > 0, "outboxes", "is an empty list", "write an outbox with at least its table")
 	tables := map[string]int{}
-	for i, o := range c.Outboxes {
+	for i, o := range toCheck(l, c.Outboxes) {
 		path := fmt.Sprintf("outboxes[%d].", i)
 		l.checkTable(path+"table", o.Table)
 		other, twice := tables[o.Table]
@@ -68,7 +71,7 @@ func (l *loader) checkOutboxes(c *Config) {
 
 		l.checkOutboxStream(c, path+"stream", o.Stream)
 		l.checkSubject(path+"subject", o)
-		l.checkReach(c, path+"subject", o)
+		l.checkReach(path+"subject", o)
 		l.checkColumns(path+"columns", o)
 		l.checkMapping(path, o)
 		l.checkDue(c, path, o)
@@ -92,18 +95,15 @@ func (l *loader) checkTable(path, name string) {
 
 // checkOutboxStream requires that an outbox or a table names a listed stream. derive has filled in the default if there is only one.
 func (l *loader) checkOutboxStream(c *Config, path, stream string) {
-	var names []string
-	for _, s := range c.Streams {
-		names = append(names, s.Name)
-	}
-	if len(names) == 0 { // checkStreams reports it
-		return
-	}
-	if stream != "" && slices.Contains(names, stream) {
+	if len(c.Streams) == 0 || stream != "" && l.streams[stream] != nil { // checkStreams reports an empty list
 		return
 	}
 
 	hint := "write the name of a stream that is listed under streams"
+	var names []string
+	for _, s := range c.Streams[:min(len(c.Streams), 1000)] { // comparing is slow
+		names = append(names, s.Name)
+	}
 	if near := nearest(stream, names); near != "" {
 		hint += "; did you mean " + near + "?"
 	}

@@ -6,6 +6,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"sync"
 )
 
 // Key describes one configuration key: its meaning, its default and the values that it allows. The documentation is generated
@@ -283,8 +284,8 @@ func keysByPath() map[string]Key {
 	return keys
 }
 
-// keysAndGroups returns the paths of every key and every group of keys, in alphabetical order.
-func keysAndGroups() []string {
+// keysAndGroups returns the paths of every key and every group of keys, in alphabetical order. Callers share the result.
+var keysAndGroups = sync.OnceValue(func() []string {
 	all := map[string]bool{}
 	for _, k := range Keys() {
 		for path := k.Path; path != ""; path = path[:max(strings.LastIndex(path, "."), 0)] {
@@ -292,7 +293,7 @@ func keysAndGroups() []string {
 		}
 	}
 	return slices.Sorted(maps.Keys(all))
-}
+})
 
 // eachKey calls do with the path and the field of every key in v, which is the part of a Config at path. The tag key of a field
 // is its name in the file.

@@ -117,13 +117,14 @@ func newLoader() *loader {
 
 // loader is the state while a configuration is read.
 type loader struct {
-	keys      map[string]Key   // by path
-	values    map[string]value // by path: what the strongest source contains, or the default
-	items     map[string]int   // the lengths of the lists
-	source    int              // of the source that is being read: 1 the file, 2 the environment, 3 the flags
-	failed    map[string]bool  // paths that already have a problem
-	urls      []givenURL       // postgres.url before each stronger source was read
-	pastedURL string           // postgres.url before it was converted
+	keys      map[string]Key     // by path
+	values    map[string]value   // by path: what the strongest source contains, or the default
+	items     map[string]int     // the lengths of the lists
+	source    int                // of the source that is being read: 1 the file, 2 the environment, 3 the flags
+	failed    map[string]bool    // paths that already have a problem
+	streams   map[string]*Stream // the first of each name; check sets it
+	urls      []givenURL         // postgres.url before each stronger source was read
+	pastedURL string             // postgres.url before it was converted
 	problems  Problems
 	warnings  []Problem // of values that may not mean what was intended
 }

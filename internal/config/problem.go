@@ -3,6 +3,7 @@ package config
 import (
 	"cmp"
 	"fmt"
+	"iter"
 	"slices"
 	"strings"
 
@@ -37,17 +38,17 @@ type Problems []Problem
 
 // Error returns each problem on a line, followed by how to fix it.
 func (ps Problems) Error() string {
-	text := "read configuration: 1 problem"
+	lines := []string{"read configuration: 1 problem"}
 	if len(ps) != 1 {
-		text = fmt.Sprintf("read configuration: %d problems", len(ps))
+		lines[0] = fmt.Sprintf("read configuration: %d problems", len(ps))
 	}
 	for _, p := range ps {
-		text += "\n  " + p.String()
+		lines = append(lines, "  "+p.String())
 		if p.Hint != "" {
-			text += "\n    what to do: " + p.Hint
+			lines = append(lines, "    what to do: "+p.Hint)
 		}
 	}
-	return text
+	return strings.Join(lines, "\n")
 }
 
 // EndsProcessWith returns the exit code for an invalid configuration.
@@ -99,11 +100,25 @@ func (l *loader) sourceProblem(origin, reason, hint string) {
 	l.problems = append(l.problems, Problem{Origin: origin, Reason: reason, Hint: hint})
 }
 
+// manyProblems is the number of problems of one kind after which no more are looked for. A hint may search a whole list.
+const manyProblems = 100
+
+// toCheck yields the items of a list with their indexes, until checking them has found manyProblems.
+func toCheck[T any](l *loader, items []T) iter.Seq2[int, T] {
+	return func(yield func(int, T) bool) {
+		most := len(l.problems) + manyProblems
+		for i, item := range items {
+			if len(l.problems) >= most || !yield(i, item) {
+				return
+			}
+		}
+	}
+}
+
 // unknown records a key or variable that does not exist. note is appended to the hint.
-// known are the names to suggest. It records nothing once there are 100 problems of any kind.
+// known are the names to suggest. It records nothing once there are manyProblems of any kind.
 func (l *loader) unknown(name, origin string, known []string, note string) {
-	const most = 100 // a file with more is no configuration
-	if len(l.problems) >= most {
+	if len(l.problems) >= manyProblems {
 		return
 	}
 
@@ -117,10 +132,11 @@ func (l *loader) unknown(name, origin string, known []string, note string) {
 // sorted sorts l.problems into the order of the documentation, and returns them. Those whose path is not in Keys come first, such as those of
 // whole sources, groups and unknown keys.
 func (l *loader) sorted() Problems {
-	keys := Keys()
-	place := func(p Problem) int {
-		return slices.IndexFunc(keys, func(k Key) bool { return k.Path == withoutIndex(p.Key) })
+	places := map[string]int{}
+	for i, k := range Keys() {
+		places[k.Path] = i + 1
 	}
+	place := func(p Problem) int { return places[withoutIndex(p.Key)] }
 	slices.SortStableFunc(l.problems, func(a, b Problem) int {
 		return cmp.Or(cmp.Compare(place(a), place(b)), cmp.Compare(a.Key, b.Key))
 	})
@@ -128,7 +144,7 @@ func (l *loader) sorted() Problems {
 }
 
 // shorten makes a value fit into a line of a message.
-func shorten(value string) string { return short.Line(value, 80) }
+func shorten(value string) string { return short.Line(value[:min(len(value), 4<<10)], 80) }
 
 // nearest returns the candidate that word most likely stands for; "" if none is close. They may be paths, variables or values. Close means at
 // most one edit, plus one for every three bytes of word. A wrong or missing group counts as two edits. In a tie, the first candidate wins.
@@ -139,6 +155,9 @@ func nearest(word string, candidates []string) string {
 	}
 	best, bestDistance := "", len(word)/3+2
 	for _, c := range candidates {
+		if len(c) > 2*longest { // it is not close
+			continue
+		}
 		d := edlib.OSADamerauLevenshteinDistance(word, c)
 		if name := edlib.OSADamerauLevenshteinDistance(lastName(word), lastName(c)); name <= len(c)/8 {
 			d = min(d, name+2)

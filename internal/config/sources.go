@@ -123,6 +123,10 @@ func (l *loader) addJSONList(path, text, origin string) {
 		l.problem(path, "is not a JSON list", `write it like [{"name": "OUTBOX"}]`)
 		return
 	}
+	if len(items) > maxItems {
+		l.problem(path, fmt.Sprintf("has more than the limit of %d items", maxItems), "divide them among several sources")
+		return
+	}
 	l.add(path, items, func(string) string { return origin })
 }
 

@@ -1,9 +1,12 @@
 package config
 
 import (
+	"cmp"
+	"slices"
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/text/wildcard"
 	"github.com/tidegate-cdc/tidegate/router"
 )
 
@@ -37,26 +40,40 @@ func SubjectsOf(o Outbox) string {
 // Reaches reports whether an outbox's template is valid, and can produce a subject of its stream.
 func (c *Config) Reaches(o Outbox) bool {
 	filter := SubjectsOf(o)
-	return filter != "" && len(c.SubjectsWithin(o.Stream, filter)) > 0
+	return filter != "" && reaches(c.NamedSubjects(o.Stream), filter)
 }
 
 // checkReach requires that the subjects of an outbox's stream are known, and that its template can produce one of them.
 // Unknown subjects are a problem only if rows choose their destination (Route.Open). Otherwise they are a warning.
-func (l *loader) checkReach(c *Config, path string, o Outbox) {
+func (l *loader) checkReach(path string, o Outbox) {
 	route, err := router.New(router.Config{Source: "source", Table: o.EventTable(), Subject: o.Subject, H3Resolution: o.H3Resolution})
 	if err != nil { // reported at its own key
 		return
 	}
 
-	filter, named := route.Subjects(), c.NamedSubjects(o.Stream)
+	filter, named := route.Subjects(), cmp.Or(l.streams[o.Stream], &Stream{}).Subjects
 	if len(named) == 0 && strings.ContainsAny(filter[:1], "*>") {
-		reason := "has a placeholder in its first token, so the subjects of stream " + o.Stream + " are unknown"
+		reason := "has a placeholder in its first token, so the subjects of stream " + shorten(o.Stream) + " are unknown"
 		const hint = "list them in streams[].subjects, such as [shop.>], or begin the template with a prefix, such as events."
 		l.require(!route.Open(), path, reason, hint)
 		// Older servers accept a stream whose subject begins with a wildcard, so a bridge may be running with this template.
 		l.warnings = append(l.warnings, Problem{Key: path, Origin: l.values[path].origin, Reason: reason + ", and nats-server may refuse " + filter, Hint: hint})
 	}
 
-	l.require(len(c.SubjectsWithin(o.Stream, filter)) > 0, path,
-		"produces no subject of stream "+o.Stream+" ("+strings.Join(named, ", ")+")", "change the template or streams[].subjects")
+	if !reaches(named, filter) {
+		const most = 10
+		var shown []string
+		for _, subject := range named[:min(len(named), most)] {
+			shown = append(shown, shorten(subject))
+		}
+		if len(named) > most {
+			shown = append(shown, "…")
+		}
+		l.problem(path, "produces no subject of stream "+shorten(o.Stream)+" ("+strings.Join(shown, ", ")+")", "change the template or streams[].subjects")
+	}
+}
+
+// reaches reports whether a template's wildcard subject has a subject in common with streams[].subjects, which may be left open.
+func reaches(named []string, filter string) bool {
+	return len(named) == 0 || slices.ContainsFunc(named, func(subject string) bool { return wildcard.Overlap(subject, filter) })
 }

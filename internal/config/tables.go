@@ -154,7 +154,7 @@ func (l *loader) checkTables(c *Config) {
 		used[o.Table] = fmt.Sprintf("outboxes[%d]", i)
 	}
 
-	for i, t := range c.Tables {
+	for i, t := range toCheck(l, c.Tables) {
 		path := fmt.Sprintf("tables[%d].", i)
 		l.checkTable(path+"table", t.Table)
 		l.require(used[t.Table] == "", path+"table", "is also the table of "+used[t.Table], "keep only one of them")
@@ -191,7 +191,7 @@ func (l *loader) checkTableSubject(c *Config, path string, t Table) {
 	}
 
 	l.checkSubject(path+"subject", o)
-	l.checkReach(c, path+"subject", o)
+	l.checkReach(path+"subject", o)
 	if len(t.Key) > 0 {
 		seen, fix := t.SubjectOutside(t.Key)
 		l.require(seen == "", path+"subject", seen, fix)
@@ -199,8 +199,10 @@ func (l *loader) checkTableSubject(c *Config, path string, t Table) {
 }
 
 func (l *loader) checkColumnNames(path string, names []string) {
-	for i, name := range names {
+	seen := map[string]bool{}
+	for _, name := range names {
 		l.checkColumnName(path, name)
-		l.require(!slices.Contains(names[:i], name), path, "names a column twice", "keep the first")
+		l.require(!seen[name], path, "names a column twice", "keep the first")
+		seen[name] = true
 	}
 }

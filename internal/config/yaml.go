@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"regexp"
@@ -14,6 +15,7 @@ import (
 // Limits of a YAML document. Decoding compares each key of a group with every other one.
 const (
 	maxNodes     = 100_000 // keys and values, with aliases expanded
+	maxText      = 4 << 20 // their bytes
 	maxDepth     = 32
 	maxGroupKeys = 100
 	maxItems     = 10_000
@@ -37,11 +39,15 @@ type outline struct {
 	doubts []Problem      // of values that may be misread; without their origin
 	open   []string       // the keys that have the tag of a question
 	nodes  int
+	text   int // bytes of the keys and values
 }
 
 // read notes the lines in n, checks the limits, and lets readValue correct each node.
 func (o *outline) read(path string, n *yaml.Node, depth int) error {
 	o.nodes += len(n.Content)
+	for _, child := range n.Content {
+		o.text += len(cmp.Or(child.Alias, child).Value)
+	}
 	if err := o.checkLimits(n, depth); err != nil {
 		return err
 	}
@@ -69,6 +75,8 @@ func (o *outline) checkLimits(n *yaml.Node, depth int) error {
 	switch {
 	case o.nodes > maxNodes:
 		return fmt.Errorf("has more than the limit of %d keys and values", maxNodes)
+	case o.text > maxText:
+		return fmt.Errorf("line %d: aliases repeat so much text that it exceeds the limit of %s", n.Line, formatSize(maxText))
 	case depth > maxDepth:
 		return fmt.Errorf("line %d: is nested deeper than the limit of %d levels", n.Line, maxDepth)
 	case n.Kind == yaml.MappingNode && len(n.Content) > 2*maxGroupKeys:

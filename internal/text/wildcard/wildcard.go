@@ -38,6 +38,23 @@ func AnyCovers(patterns []string, s string) bool {
 	return slices.ContainsFunc(patterns, func(pattern string) bool { return Covers(pattern, s) })
 }
 
+// Overlap reports whether some subject matches both a and b. Unlike Intersect, it allocates nothing.
+func Overlap(a, b string) bool {
+	for {
+		x, aRest, aContinues := strings.Cut(a, ".")
+		y, bRest, bContinues := strings.Cut(b, ".")
+		switch {
+		case x == ">" || y == ">":
+			return true
+		case x != y && x != "*" && y != "*":
+			return false
+		case !aContinues || !bContinues:
+			return aContinues == bContinues
+		}
+		a, b = aRest, bRest
+	}
+}
+
 // Intersect returns the pattern of the subjects that match both a and b, or "" if there are none. For a.* and *.b, it is a.b.
 func Intersect(a, b string) string {
 	as, bs := strings.Split(a, "."), strings.Split(b, ".")
