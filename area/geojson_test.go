@@ -2,6 +2,7 @@ package area_test
 
 import (
 	"reflect"
+	"runtime"
 	"strings"
 	"testing"
 
@@ -118,6 +119,33 @@ func TestNestingIsLimited(t *testing.T) {
 	}
 }
 
+func TestWhatBecomesNoEdgeTakesNoMemory(t *testing.T) {
+	for name, text := range map[string]string{
+		"members without a type":     `{"type":"FeatureCollection","features":[` + strings.Repeat("{},", 100_000) + `{}]}`,
+		"values after the latitude":  `{"type":"Point","coordinates":[` + strings.Repeat("0,", 100_000) + `0]}`,
+		"lines without any position": `{"type":"MultiLineString","coordinates":[` + strings.Repeat("[],", 100_000) + `[]]}`,
+	} {
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		_, _ = area.GeoJSON([]byte(text))
+		runtime.ReadMemStats(&after)
+		if allocated := after.TotalAlloc - before.TotalAlloc; allocated > uint64(3*len(text)) {
+			t.Errorf("%s: %d bytes allocate %d", name, len(text), allocated)
+		}
+	}
+}
+
+func TestPositionsAndPolygonsAreLimited(t *testing.T) {
+	for want, text := range map[string]string{
+		"limit of 2000000 positions": `{"type":"LineString","coordinates":[` + strings.Repeat("[0,0],", 2_000_000) + `[0,0]]}`,
+		"limit of 500000 geometries": `{"type":"MultiPolygon","coordinates":[` + strings.Repeat("[[[0,0]]],", 500_000) + `[[[0,0]]]]}`,
+	} {
+		if _, err := area.GeoJSON([]byte(text)); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("error %v, want %s", err, want)
+		}
+	}
+}
+
 func TestInvalidGeoJSONIsRefused(t *testing.T) {
 	for text, want := range map[string]string{
 		``:                                      "read GeoJSON: unexpected end of JSON input",
@@ -127,7 +155,7 @@ func TestInvalidGeoJSONIsRefused(t *testing.T) {
 		`{"type":"Point","coordinates":[13]}`:                        "want longitude and latitude",
 		`{"type":"Point","coordinates":[52.5,113.4]}`:                "113.4 is no latitude",
 		`{"type":"Polygon","coordinates":[[[1,2],[3,2],[3,4]]]}`:     "the ring from [1 2] is not closed: its first and last positions differ",
-		`{"type":"MultiPoint","coordinates":[[1,2],[3,null]]}`:       "position [3,null]: null is no number",
+		`{"type":"MultiPoint","coordinates":[[1,2],[3,null]]}`:       "coordinates of a MultiPoint: null is no number",
 		`{"type":"Point","coordinates":[]}`:                          "it holds no position",
 		`{"type":"FeatureCollection","features":[]}`:                 "it holds no position",
 		`{"type":"MultiLineString","coordinates":[[],[[1,2],[3]]]}`:  "want longitude and latitude",

@@ -17,16 +17,16 @@ import (
 // all are.
 func (a *Area) Holds(body []byte) (bool, error) {
 	var m struct {
-		Action   string    `json:"action"`
-		Geometry *object   `json:"geometry"`
-		BBox     []float64 `json:"bbox"`
+		Action   string          `json:"action"`
+		Geometry json.RawMessage `json:"geometry"`
+		BBox     []float64       `json:"bbox"`
 	}
 	feature := &Area{}
 	err := json.Unmarshal(body, &m)
 	switch {
 	case err != nil, m.Action == "removed", m.Action == "left":
-	case m.Geometry != nil:
-		err = feature.read(*m.Geometry, 0)
+	case !isAbsent(m.Geometry):
+		feature, err = readObject(m.Geometry)
 	case len(m.BBox) == 4:
 		feature, err = Box(m.BBox[0], m.BBox[1], m.BBox[2], m.BBox[3])
 	case m.Action == "":

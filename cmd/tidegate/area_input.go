@@ -18,6 +18,9 @@ import (
 const (
 	maxAreaFile = 32 << 20
 	maxWKTDepth = 32 + 3 // parentheses: of collections, and of a MULTIPOLYGON in them
+	// The parser of WKT needs memory for every position and part, before package area can count them.
+	maxWKTPositions = 2_000_000
+	maxWKTParts     = 500_000
 )
 
 var (
@@ -82,6 +85,9 @@ func fromWKT(text string) ([]byte, error) {
 			return nil, fmt.Errorf("SRID %s: want degrees (EPSG:4326); convert it with ST_Transform(geom, 4326)", srid)
 		}
 		_, text, _ = strings.Cut(text, ";")
+	}
+	if strings.Count(text, ",") >= maxWKTPositions || strings.Count(text, "(") > maxWKTParts {
+		return nil, fmt.Errorf("it has more than the limit of %d positions, or of %d parts: simplify it, as with ST_SimplifyPreserveTopology", maxWKTPositions, maxWKTParts)
 	}
 	depth := 0
 	for _, r := range text {
