@@ -15,6 +15,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/internal/process/inboxnote"
+	"github.com/tidegate-cdc/tidegate/internal/process/samestream"
 )
 
 const (
@@ -22,9 +23,15 @@ const (
 	maxSilence  = 30 * time.Second
 )
 
-// streamID identifies a stream. One that is created again under the same name has other sequences.
+// streamID identifies a stream. One that is created again under the same name has other sequences. See also isStreamOf.
 func streamID(info *jetstream.StreamInfo) string {
 	return info.Config.Name + "@" + info.Created.UTC().Format(time.RFC3339Nano)
+}
+
+// isStreamOf reports whether a position in the stream with this streamID is one in the present stream, whose creation time NATS may have changed.
+func isStreamOf(info *jetstream.StreamInfo, id string, at streamPlace) bool {
+	created, hasName := strings.CutPrefix(id, info.Config.Name+"@")
+	return hasName && samestream.Of(info).HasPosition(created, at.seq, at.stored)
 }
 
 // dropped returns the sequence of the last message before the stream's first one, or 0.
@@ -152,7 +159,7 @@ func (s *session) open(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if !same || s.lease.stream != streamID(info) || done.seq > info.State.LastSeq {
+	if !same || !isStreamOf(info, s.lease.stream, done) || done.seq > info.State.LastSeq {
 		// Everything that was stored before the last finished event is finished too. The minute allows for clocks that differ.
 		before := done
 		if done.seq, err = s.lastBefore(ctx, stream, time.Unix(0, done.stored).Add(-time.Minute)); err != nil {

@@ -4,17 +4,22 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/tidegate-cdc/tidegate/internal/process/samestream"
+	"github.com/tidegate-cdc/tidegate/internal/retry"
 )
 
 // Fingerprint describes a stream and one of the bridge's messages in it. A later check uses it to detect that the stream was
 // replaced or purged: the stream must still hold the message, or have limits that may have removed it.
 type Fingerprint struct {
-	// Created is when the stream was created.
+	// Created is when the stream was created, as the server has reported it. That may change: see isOf.
 	Created time.Time `json:"created"`
 	// First is the lowest sequence that the stream had, and FirstAt is when the message there was stored. The removal of the
 	// messages before it was already checked, so it is not checked again under other limits.
 	First   uint64    `json:"first,omitempty"`
 	FirstAt time.Time `json:"first_at,omitzero"`
+	// LastAt is when the stream had last stored a message of any writer.
+	LastAt time.Time `json:"last_at,omitzero"`
 	// Seq is the message's stream sequence, 0 if none was seen yet. StoredAt is by the server's clock.
 	Seq      uint64    `json:"seq,omitempty"`
 	MsgID    string    `json:"msg_id,omitempty"`
@@ -36,6 +41,7 @@ func (f *Fingerprint) recordStream(i *streamInfo) {
 	c := &i.config
 	f.Created = i.created
 	f.First, f.FirstAt = i.state.First, i.state.FirstAt
+	f.LastAt = i.state.LastAt
 	f.MaxAge = c.MaxAge
 	supersedes := c.MaxMsgsPerSubject > 0 || c.AllowRollup
 	dropsOldest := c.Discard == jetstream.DiscardOld && (c.MaxMsgs > 0 || c.MaxBytes > 0)
@@ -43,11 +49,21 @@ func (f *Fingerprint) recordStream(i *streamInfo) {
 	f.Consumed = c.Retention != jetstream.LimitsPolicy
 }
 
+// isOf reports whether i describes the stream of the fingerprint, and not one that was created again.
+func (f *Fingerprint) isOf(i *streamInfo) bool {
+	if f.Created.Equal(i.created) {
+		return true
+	}
+	now := samestream.Stream{Created: i.created, FirstAt: i.state.FirstAt, LastAt: i.state.LastAt, Last: i.state.Last}
+	reached := max(f.Seq, max(f.First, 1)-1)
+	return !f.Created.IsZero() && now.Continues(reached, retry.Later(f.StoredAt, f.LastAt))
+}
+
 // forMessage returns a fingerprint of another message, with what the last check saw of the same stream. If there was no such check, it
 // has the stream's current limits, and no message counts as checked.
 func (f *Fingerprint) forMessage(i *streamInfo, seq uint64, storedAt time.Time) Fingerprint {
 	other := *f
-	if !f.Created.Equal(i.created) {
+	if !f.isOf(i) {
 		other.recordStream(i)
 		other.First = 0
 	}
@@ -80,7 +96,7 @@ func (f *Fingerprint) provesIntact(i *streamInfo, m Mark) bool {
 	if needsFirstMessage || mayLoseRemaining || !f.hasLimitsOf(i) {
 		return false
 	}
-	if !f.Created.Equal(i.created) || i.state.Last < m.Seq {
+	if !f.Created.Equal(i.created) || i.state.Last < m.Seq { // a restore may have changed the time, so isOf is not enough
 		return false
 	}
 	if f.Consumed { // consumers may remove every message, so the beginning shows nothing

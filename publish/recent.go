@@ -49,7 +49,7 @@ func (v *Verifier) checkRecent(info *streamInfo, m Mark) error {
 	if recent == nil || recent.Seq > m.Seq { // info may be older than the message
 		return nil
 	}
-	if !v.fingerprint.Created.Equal(info.created) || info.state.Last < m.Seq { // compare names these losses
+	if !v.fingerprint.isOf(info) || info.state.Last < m.Seq { // compare names these losses
 		return nil
 	}
 

@@ -119,7 +119,7 @@ func (v *Verifier) lost(m Mark, reason string) *LostError {
 }
 
 // compare checks the stream's state against the mark and the fingerprint. It returns a *LostError, or the error of a request. A new
-// creation time alone is no loss, because the stream may have been restored completely.
+// creation time alone is no loss, because the stream may have been restored completely, or the server may have changed it.
 func (v *Verifier) compare(ctx context.Context, info *streamInfo, m Mark) error {
 	known := v.fingerprint.Seq > 0 || m.MsgID != ""
 	createdAgain := known && !v.fingerprint.Created.IsZero() && !v.fingerprint.Created.Equal(info.created)
@@ -134,7 +134,7 @@ func (v *Verifier) compare(ctx context.Context, info *streamInfo, m Mark) error 
 	case v.fingerprint.Seq == 0:
 		return v.checkWithoutFingerprint(info, m)
 	}
-	return v.checkFingerprint(ctx, info, m, createdAgain)
+	return v.checkFingerprint(ctx, info, m, createdAgain && !v.fingerprint.isOf(info))
 }
 
 // checkWithoutFingerprint checks a stream that has no fingerprint yet. What it has stored since the first check must still be there, or its
@@ -251,7 +251,7 @@ func (v *Verifier) updateFingerprint(ctx context.Context, info *streamInfo, m Ma
 		stored, err := v.stream.get(ctx, m.Seq)
 		wasLastInStream := info.state.Last == m.Seq
 		followsFingerprint := v.fingerprint.Seq > 0 && v.fingerprint.Seq < m.Seq
-		isFirstOfKnownStream := v.fingerprint.Seq == 0 && v.fingerprint.Created.Equal(info.created)
+		isFirstOfKnownStream := v.fingerprint.Seq == 0 && v.fingerprint.isOf(info)
 		switch {
 		case err != nil:
 			return err

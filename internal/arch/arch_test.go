@@ -154,7 +154,7 @@ var private = map[string][]string{
 		"internal/text/exactjson", "internal/incident", "internal/text/shquote",
 		"internal/text/pinned", "internal/process/natsreply", "internal/retry",
 		"internal/process/natsfault", "internal/process/certfault", "internal/process/natsuser", "internal/process/natstier",
-		"internal/text/wildcard", "internal/process/natspull", "internal/process/rawio",
+		"internal/text/wildcard", "internal/process/natspull", "internal/process/rawio", "internal/process/samestream",
 	},
 	"outbox": {"internal/pg/pgquote", "internal/geometry"},
 	"event":  {"internal/text/jsonpath", "internal/text/pgarray", "internal/text/wildcard", "github.com/jackc/pgx/v5/pgtype"},

@@ -10,7 +10,7 @@ import (
 // this module that it imports are held to the same list.
 func TestInboxImportsFewModules(t *testing.T) {
 	helpers := []string{
-		"internal/process/natsreply", "internal/process/receiver", "internal/process/inboxnote", "internal/retry",
+		"internal/process/natsreply", "internal/process/receiver", "internal/process/inboxnote", "internal/process/samestream", "internal/retry",
 		"internal/pg/pgquote", "internal/text/pinned", "internal/text/units", "internal/text/wildcard", "internal/process/natstier",
 	}
 	allowed := []string{"github.com/jackc/pgx/v5", "github.com/nats-io/nats.go", "go.opentelemetry.io/otel/propagation"}

@@ -7,6 +7,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/internal/process/inboxnote"
+	"github.com/tidegate-cdc/tidegate/internal/process/samestream"
 )
 
 // RememberedFor is how long a loss is reported after its last evidence.
@@ -83,6 +84,9 @@ func (h history) extend(c *Consumer, stream *jetstream.StreamInfo, at time.Time,
 	created := stream.Created
 	if c.durable != nil {
 		created = c.durable.Created
+	}
+	if c.durable == nil && !h.Created.IsZero() && created.After(h.Created) && samestream.Of(stream).Continues(h.Look.Last, h.Look.Stored) {
+		h.Created = created
 	}
 	if created.Sub(h.Created).Abs() > time.Second { // the servers of a cluster may differ a little
 		h = history{Kind: c.Kind, Created: created, Start: c.firstSeen(at, watching)}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/process/natstier"
 	"github.com/tidegate-cdc/tidegate/internal/process/receiver"
+	"github.com/tidegate-cdc/tidegate/internal/process/samestream"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
@@ -88,8 +89,8 @@ func (db *Database) Find(ctx context.Context, name string) (*Consumer, error) {
 	return nil, err
 }
 
-// addInbox adds a consumer, and marks it as unknown unless its position is of this very stream. For that, the creation time of the stream must
-// match, and the position must not be beyond its end. For a stopped inbox, the last finished message must also have the recorded time, if it
+// addInbox adds a consumer, and marks it as unknown unless its position is of this very stream. For that, the stream must not have been
+// created again, and the position must not be beyond its end. The last finished message must also have the recorded time, if it
 // still exists.
 func (s *survey) addInbox(ctx context.Context, r inboxRow) {
 	s.Consumers = append(s.Consumers, r.Consumer)
@@ -99,8 +100,9 @@ func (s *survey) addInbox(ctx context.Context, r inboxRow) {
 		return
 	}
 	r.MaxAge = stream.Config.MaxAge
-	same := r.created == stream.Created.UTC().Format(time.RFC3339Nano) && r.after <= stream.State.LastSeq
-	verifiable := r.State == Stopped && r.stored != 0 && r.finished >= max(stream.State.FirstSeq, 1) // a running one compares by itself
+	same := samestream.Of(stream).HasPosition(r.created, r.finished, r.stored) && r.after <= stream.State.LastSeq
+	comparesItself := r.State != Stopped && r.created == stream.Created.UTC().Format(time.RFC3339Nano)
+	verifiable := !comparesItself && r.stored != 0 && r.finished >= max(stream.State.FirstSeq, 1)
 	if same && verifiable {
 		m, err := s.conn.NextMessage(ctx, r.Stream, ">", r.finished-1)
 		if err != nil {

@@ -10,6 +10,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/process/samestream"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -151,7 +152,7 @@ func (s Search) readPolledUse(ctx context.Context, sql *pgx.Conn, o *source.Outb
 	first, last := found.firstAndLast(s.sourceName())
 	result.PriorUse = Classify(Traces{
 		Events:     !last.stored.IsZero(),
-		BucketKept: bucket != nil && bucket.Created.Before(last.stored),
+		BucketKept: bucket != nil && samestream.Of(bucket).Began().Before(last.stored),
 		OwnMarks:   madeByMigrate && hasMarkedRows,
 		Trimmed:    found.trimmed,
 	})

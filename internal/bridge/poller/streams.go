@@ -49,6 +49,9 @@ func (r *streamRecord) isAheadOf(other *streamRecord) bool {
 	if r.isDeleted() != other.isDeleted() {
 		return r.isDeleted()
 	}
+	if r.isRemoved() && r.Fingerprint.LastAt.After(other.Fingerprint.LastAt) { // only the messages of others still identify the stream
+		return true
+	}
 	return r.Fingerprint.Seq > other.Fingerprint.Seq
 }
 
