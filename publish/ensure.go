@@ -32,6 +32,8 @@ type StreamConfig struct {
 	Storage         jetstream.StorageType
 	// MaxBytes limits the size. 0 means no limit, or a size that fits if the account requires one.
 	MaxBytes int64
+	// NoBatches creates the stream without allow_atomic. With that setting, nats-server 2.11 keeps the stream offline after a rollback.
+	NoBatches bool
 }
 
 // EnsureStream returns a stream that accepts all of the subjects. If s.Create is set, it creates the stream or adds the missing
@@ -99,7 +101,7 @@ func (s StreamConfig) made(subjects []string) jetstream.StreamConfig {
 		MaxBytes:   s.MaxBytes,
 		Duplicates: s.DuplicateWindow,
 		// Older servers ignore it.
-		AllowAtomicPublish: true,
+		AllowAtomicPublish: !s.NoBatches,
 	}
 }
 
@@ -258,6 +260,8 @@ func streamError(name string, err error) error {
 	case code == codeNoPeers:
 		e.Reason = "the cluster has too few servers for its replicas: " + api.Description
 		e.Fix = "start the missing servers, or lower streams[].replicas"
+	case natsfault.Of(err) == natsfault.OldServer:
+		e.Fix = natsfault.OldServer.Step()
 	case natsfault.Of(err) == natsfault.NoHub, code == codeUnavailable, isAny(err, context.DeadlineExceeded, nats.ErrTimeout):
 		e.Reason = "JetStream does not answer"
 		e.Fix = natsfault.Of(err).Step()

@@ -352,7 +352,7 @@ func (s *Source) ProbedStreams() (names []string) {
 func StreamConfig(s config.Stream, formerAge time.Duration) publish.StreamConfig {
 	c := publish.StreamConfig{
 		Name: s.Name, Create: s.Create, Replicas: s.Replicas, MaxAge: s.MaxAge, MaxBytes: s.MaxBytes,
-		DuplicateWindow: s.DuplicateWindow, Storage: jetstream.FileStorage,
+		DuplicateWindow: s.DuplicateWindow, Storage: jetstream.FileStorage, NoBatches: !s.Batches,
 	}
 	if !s.HasMaxAge() && formerAge > 0 {
 		c.MaxAge = formerAge

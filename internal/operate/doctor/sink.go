@@ -49,7 +49,7 @@ func checkJetStream(_ context.Context, f *Facts) []Finding {
 		}
 
 		switch fault := natsfault.Of(err); {
-		case fault == natsfault.NoHub, fault == natsfault.NoQuorum:
+		case fault == natsfault.NoHub, fault == natsfault.NoQuorum, fault == natsfault.OldServer:
 			return one(found(Fail, fault.Title()+": request"+inDomain(f.nats)+": "+oneLine(err), step(Do, "%s", fault.Step())))
 		case fault == natsfault.NoAccountJetStream:
 			return one(found(Fail, fault.Title(), enableJetStream(f.jwt)...))

@@ -47,6 +47,11 @@ var advice = map[Fault]struct{ title, step string }{
 		"JetStream is switched off for its NATS account",
 		"enable JetStream for the account, with jetstream: enabled in the configuration of nats-server, or with limits in its JWT",
 	},
+	OldServer: {
+		"NATS keeps a stream offline that needs a newer nats-server",
+		"start the newer version of nats-server again, and do not delete the stream. The older one's log names what it does not support. " +
+			"To go back to 2.11 after that, first run for each stream of events: nats stream edit STREAM --force --no-allow-batch",
+	},
 	Unanswered: {
 		"JetStream does not answer",
 		"check that NATS is running at nats.url, that a leaf node has its link to the hub, and that a cluster has a quorum; tidegate doctor says which fails",
@@ -66,5 +71,5 @@ func (f Fault) IsNamed() bool { return f.Title() != "" && f != NoAnswer && f != 
 
 // IsOfJetStream reports whether the fault is the same for all users of an account that are connected.
 func (f Fault) IsOfJetStream() bool {
-	return f == NoHub || f == NoQuorum || f == NoJetStream || f == NoAccountJetStream
+	return f == NoHub || f == NoQuorum || f == NoJetStream || f == NoAccountJetStream || f == OldServer
 }

@@ -41,6 +41,8 @@ const (
 	NoQuorum           Fault = "no_quorum"
 	NoJetStream        Fault = "no_jetstream"
 	NoAccountJetStream Fault = "no_account_jetstream"
+	// OldServer is a stream that the server keeps offline, because it or one of its consumers has a setting of a newer version.
+	OldServer Fault = "old_server"
 	// Unanswered is a request without an answer. Its error alone does not show which other fault is behind it: see At and Probe.
 	Unanswered Fault = "unanswered"
 )
@@ -49,6 +51,7 @@ const (
 const (
 	codeNoLeader      = 10008
 	codeStreamOffline = 10118
+	codeUnsupported   = 10194
 )
 
 // The client has no variables for these answers to a login. Its error for an answer is any error with the same text in lower case.
@@ -86,8 +89,10 @@ func Of(err error) Fault {
 		return NoAccountJetStream
 	case errors.Is(err, jetstream.ErrJetStreamNotEnabled):
 		return NoJetStream
-	case lacksLeader(err):
+	case hasCode(err, codeNoLeader, codeStreamOffline):
 		return NoQuorum
+	case hasCode(err, codeUnsupported):
+		return OldServer
 	case isDisconnected(err):
 		return NoAnswer
 	case isAny(err, nats.ErrNoResponders, jetstream.ErrNoStreamResponse, context.DeadlineExceeded):
@@ -101,9 +106,9 @@ func Of(err error) Fault {
 // IsSlowLogin reports whether the server has given up waiting for the login.
 func IsSlowLogin(err error) bool { return errors.Is(err, errSlowLogin) }
 
-func lacksLeader(err error) bool {
+func hasCode(err error, codes ...jetstream.ErrorCode) bool {
 	api, is := errors.AsType[*jetstream.APIError](err)
-	return is && (api.ErrorCode == codeNoLeader || api.ErrorCode == codeStreamOffline)
+	return is && slices.Contains(codes, api.ErrorCode)
 }
 
 func isDisconnected(err error) bool {

@@ -35,6 +35,7 @@ func TestEachErrorHasItsFaultWithATitleAndAStep(t *testing.T) {
 		Subject:              {nats.ErrPermissionViolation},
 		NoHub:                {Mark(nats.ErrNoResponders, NoHub)},
 		NoQuorum:             {&jetstream.APIError{ErrorCode: codeNoLeader}, &jetstream.APIError{ErrorCode: codeStreamOffline}},
+		OldServer:            {&jetstream.APIError{ErrorCode: 10194}},
 		NoJetStream:          {jetstream.ErrJetStreamNotEnabled},
 		NoAccountJetStream:   {jetstream.ErrJetStreamNotEnabledForAccount},
 		Unanswered:           {nats.ErrNoResponders, context.DeadlineExceeded},
