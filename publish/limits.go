@@ -6,6 +6,9 @@ import (
 )
 
 const (
+	// maxStored is the largest message that NATS can store. Its file store refuses a record above 32 MiB, whatever max_payload is, with
+	// the error code of a full stream. A record also has the subject, and in the log of a cluster up to 256 KiB of earlier messages.
+	maxStored      = 32<<20 - 512<<10
 	maxHeaderBlock = 65535
 	maxControlLine = 4096
 	// controlLineRest is the most bytes that a control line has besides subject and reply: verb, spaces, two sizes, line end.
@@ -27,6 +30,8 @@ func (s *Stream) Check(m *event.Message, maxPayload int) error {
 	switch {
 	case head > maxHeaderBlock:
 		return &LimitError{What: "the header block", Size: head, Limit: maxHeaderBlock}
+	case maxPayload >= maxStored && size > maxStored:
+		return &LimitError{What: pinned.WholeMessage, Size: size, Limit: maxStored, Of: "the most that NATS can store, whatever its max_payload"}
 	case maxPayload > 0 && size > maxPayload:
 		return &LimitError{What: pinned.WholeMessage, Size: size, Limit: maxPayload, Of: "max_payload of the NATS server"}
 	case maxPayload > 0 && s.behindLeaf && size > readable:
