@@ -74,6 +74,15 @@ type Parked struct {
 	Upto uint64 `json:"upto"`
 }
 
+// SupersededUpTo is [Fingerprint.SupersededUpTo] for a stream. cp may be nil.
+func (cp *Checkpoint) SupersededUpTo(stream string) uint64 {
+	if cp == nil {
+		return 0
+	}
+	seen := cp.Fingerprints[stream]
+	return seen.SupersededUpTo()
+}
+
 // Records reports whether the checkpoint records messages in a stream. Such a stream must not be created again. cp may be nil.
 func (cp *Checkpoint) Records(stream string) bool { return cp != nil && cp.Newest(stream) > 0 }
 

@@ -1,6 +1,7 @@
 package publish
 
 import (
+	"math"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -34,6 +35,36 @@ type Fingerprint struct {
 	MaxAge   time.Duration `json:"max_age,omitempty"`
 	Limited  bool          `json:"limited,omitempty"`
 	Consumed bool          `json:"consumed,omitempty"`
+	// SubjectLimit outlasts the limit, because the messages that it has removed stay absent.
+	SubjectLimit SubjectLimit `json:"subject_limit,omitzero"`
+}
+
+// SubjectLimit is what checks have seen of a stream's max_msgs_per_subject.
+type SubjectLimit struct {
+	// Holds is set if the stream had the limit at the last check.
+	Holds bool `json:"holds,omitempty"`
+	// HeldUpTo is the stream's last sequence when a check last found that the limit had been lifted.
+	HeldUpTo uint64 `json:"held_up_to,omitempty"`
+}
+
+// SupersededUpTo returns the highest sequence whose message may have replaced an older one of its subject. It is 0 if the stream has no
+// such message, and the highest possible one if no check has seen the end of the limit.
+func (f *Fingerprint) SupersededUpTo() uint64 {
+	switch {
+	case f.SubjectLimit.Holds:
+		return math.MaxUint64
+	case f.SubjectLimit.HeldUpTo < f.First:
+		return 0
+	}
+	return f.SubjectLimit.HeldUpTo
+}
+
+func (l *SubjectLimit) record(i *streamInfo) {
+	held := l.Holds
+	l.Holds = i.config.MaxMsgsPerSubject > 0
+	if (held && !l.Holds) || l.HeldUpTo > i.state.Last {
+		l.HeldUpTo = i.state.Last
+	}
 }
 
 // recordStream records everything except the message.
@@ -47,6 +78,7 @@ func (f *Fingerprint) recordStream(i *streamInfo) {
 	dropsOldest := c.Discard == jetstream.DiscardOld && (c.MaxMsgs > 0 || c.MaxBytes > 0)
 	f.Limited = supersedes || dropsOldest
 	f.Consumed = c.Retention != jetstream.LimitsPolicy
+	f.SubjectLimit.record(i)
 }
 
 // isOf reports whether i describes the stream of the fingerprint, and not one that was created again.
@@ -85,7 +117,7 @@ func (f *Fingerprint) earliestUnchecked() time.Time {
 func (f *Fingerprint) hasLimitsOf(i *streamInfo) bool {
 	var now Fingerprint
 	now.recordStream(i)
-	return now.MaxAge == f.MaxAge && now.Limited == f.Limited && now.Consumed == f.Consumed
+	return now.MaxAge == f.MaxAge && now.Limited == f.Limited && now.Consumed == f.Consumed && now.SubjectLimit.Holds == f.SubjectLimit.Holds
 }
 
 // provesIntact reports whether i alone shows that the stream is the same, and holds what it acknowledged up to the mark. If not, single

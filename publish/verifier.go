@@ -275,6 +275,7 @@ func (v *Verifier) updateFingerprint(ctx context.Context, info *streamInfo, m Ma
 	if v.fingerprint.Deleted == m.Seq {
 		next.Deleted, next.RemainingAt = m.Seq, v.fingerprint.RemainingAt
 	}
+	next.SubjectLimit = v.fingerprint.SubjectLimit
 	next.recordStream(info)
 	v.fingerprint, v.state = next, info.state
 	v.stream.ForgetAcknowledged(next.Seq) // the fingerprint covers them now

@@ -60,6 +60,11 @@ func (s Store) TableAndStream(ctx context.Context, ids IDs, o *source.Outbox, st
 			return side, err
 		}
 	}
+	if st != nil {
+		if side.SupersededUpTo, err = s.supersededUpTo(ctx, st.Name, cp); err != nil {
+			return side, err
+		}
+	}
 	side.Boundary, err = s.ReadBoundary(ctx, o)
 	if damaged := kvrecord.Damage(err); damaged != nil && damaged.Key == s.verified(o.Table.Name).Key {
 		// Only the record of verification is damaged. Go on with the stored boundary alone, because that damage must not stop a replay.
@@ -74,6 +79,19 @@ func (s Store) TableAndStream(ctx context.Context, ids IDs, o *source.Outbox, st
 	}
 	side.Takeover, err = s.Takeover(ctx, o)
 	return side, errorpolicy.FromNATS(err)
+}
+
+// supersededUpTo returns [publish.Fingerprint.SupersededUpTo] for a stream, from the checkpoint or from the stream record of a polling source.
+// A damaged record counts as none.
+func (s Store) supersededUpTo(ctx context.Context, stream string, cp *publish.Checkpoint) (uint64, error) {
+	if !s.source.Polls() {
+		return cp.SupersededUpTo(stream), nil
+	}
+	type seen struct {
+		Fingerprint publish.Fingerprint `json:"fingerprint"`
+	}
+	r, _, err := StreamRecord[seen](s.sourceName(), stream).Read(ctx, s.conn)
+	return r.Fingerprint.SupersededUpTo(), errorpolicy.FromNATS(kvrecord.UnlessDamaged(err))
 }
 
 // cutOf returns the point up to which verification has compared an outbox, so that a comparison can leave out the older rows. A wrong point

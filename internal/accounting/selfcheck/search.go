@@ -59,7 +59,7 @@ func (r *Round) search(ctx context.Context, stream *publish.Stream, outboxes []*
 		return err
 	}
 
-	if err := s.discountDeleted(ctx, r.NATS); err != nil {
+	if err := s.discountDeleted(ctx, r.NATS, r.confirmed); err != nil {
 		return err
 	}
 	for _, o := range outboxes {
@@ -81,12 +81,12 @@ func (r *Round) search(ctx context.Context, stream *publish.Stream, outboxes []*
 //
 // For example, a stream with only max_age holds sequences 10 to 50, except 30. Expiry explains 1 to 9, but not 30. So s.removed goes from
 // 30 to 9.
-func (s *search) discountDeleted(ctx context.Context, conn *publish.Conn) error {
+func (s *search) discountDeleted(ctx context.Context, conn *publish.Conn, cp *publish.Checkpoint) error {
 	if s.Done() || s.removed == 0 {
 		return nil
 	}
 
-	removed, deleted, err := RemovedByLimits(ctx, conn, s.stream.Name)
+	removed, deleted, err := RemovedByLimits(ctx, conn, s.stream.Name, cp)
 	if deleted { // without holes, keep s.removed: the replica that was read may expire messages before its leader
 		s.byHand = removed < s.removed
 		s.removed = min(s.removed, removed)

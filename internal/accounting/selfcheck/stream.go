@@ -69,8 +69,8 @@ func (o *outbox) checkSameStream(ctx context.Context, cp *publish.Checkpoint) er
 //
 // Most limits remove only the oldest messages, so the result is the sequence before the first message. That holds whatever the limits are
 // now, because they may have been lower for a while. A limit per subject, a message's TTL, or removal after consumption can make a hole
-// anywhere. If such a stream has holes, the result is its last sequence.
-func RemovedByLimits(ctx context.Context, conn *publish.Conn, name string) (removed uint64, deleted bool, err error) {
+// anywhere. If such a stream has holes, the result is its last sequence. After a limit per subject was lifted, cp shows how far it has held.
+func RemovedByLimits(ctx context.Context, conn *publish.Conn, name string, cp *publish.Checkpoint) (removed uint64, deleted bool, err error) {
 	stream, err := conn.JetStream().Stream(ctx, name)
 	if err != nil {
 		return 0, false, fmt.Errorf("read limits of stream %s: %w", name, err)
@@ -82,5 +82,9 @@ func RemovedByLimits(ctx context.Context, conn *publish.Conn, name string) (remo
 	if deleted && removesAnywhere { // the state does not say where the holes are, so a limit may have removed any message
 		return state.LastSeq, true, nil
 	}
-	return max(state.FirstSeq, 1) - 1, deleted, nil
+	removed = max(state.FirstSeq, 1) - 1
+	if deleted {
+		removed = max(removed, min(cp.SupersededUpTo(name), state.LastSeq))
+	}
+	return removed, deleted, nil
 }

@@ -40,8 +40,8 @@ type lostStreamRecord struct {
 	key     kvrecord.Record[streamRecord]
 	version kvrecord.Version
 	end     uint64
-	// maxAge stays in the record, for whichever process creates the stream again.
-	maxAge time.Duration
+	// kept stays in the record: max_age for whichever process creates the stream again, and how far a limit for each subject has held.
+	kept publish.Fingerprint
 }
 
 // FindLostRecords compares the batch records and stream records of a source with its streams. It changes nothing.
@@ -162,7 +162,8 @@ func (l *LostRecords) checkStreamRecord(ctx context.Context, src *source.Source,
 	}
 	end, err := endOf(ctx, conn, name, subjects)
 	l.Streams = append(slices.DeleteFunc(l.Streams, func(e *publish.LostError) bool { return e.Stream == name }), lost)
-	l.streamRecords = append(l.streamRecords, lostStreamRecord{key, version, end, r.Fingerprint.MaxAge})
+	kept := publish.Fingerprint{MaxAge: r.Fingerprint.MaxAge, SubjectLimit: publish.SubjectLimit{HeldUpTo: min(r.Fingerprint.SupersededUpTo(), end)}}
+	l.streamRecords = append(l.streamRecords, lostStreamRecord{key, version, end, kept})
 	return err
 }
 
@@ -209,7 +210,7 @@ func (l *LostRecords) Remove(ctx context.Context, conn *publish.Conn) error {
 		}
 	}
 	for _, lost := range l.streamRecords {
-		next := streamRecord{AcceptedAt: time.Now(), LostUpTo: lost.end, Fingerprint: publish.Fingerprint{MaxAge: lost.maxAge}}
+		next := streamRecord{AcceptedAt: time.Now(), LostUpTo: lost.end, Fingerprint: lost.kept}
 		if _, err := lost.key.Write(ctx, slotlock.None, conn, next, lost.version); err != nil {
 			return err
 		}

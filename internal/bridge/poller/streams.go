@@ -49,6 +49,9 @@ func (r *streamRecord) isAheadOf(other *streamRecord) bool {
 	if r.isDeleted() != other.isDeleted() {
 		return r.isDeleted()
 	}
+	if own, known := r.Fingerprint.SubjectLimit, other.Fingerprint.SubjectLimit; own.Holds != known.Holds || own.HeldUpTo > known.HeldUpTo {
+		return true
+	}
 	if r.isRemoved() && r.Fingerprint.LastAt.After(other.Fingerprint.LastAt) { // only the messages of others still identify the stream
 		return true
 	}
@@ -238,6 +241,10 @@ func (w *watchedStream) read(ctx context.Context) error {
 		w.own = stored
 		w.used = false
 	}
+
+	// Only another instance may have seen a limit for each subject. The next check finds out whether it still holds.
+	own, known := &w.own.Fingerprint.SubjectLimit, stored.Fingerprint.SubjectLimit
+	own.Holds, own.HeldUpTo = own.Holds || known.Holds, max(own.HeldUpTo, known.HeldUpTo)
 	return nil
 }
 

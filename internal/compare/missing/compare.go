@@ -25,6 +25,8 @@ type TableAndStream struct {
 	// ForeignUpTo is the stream sequence up to which messages may belong to a history that the database no longer has. Their order is
 	// not checked, and their positions say nothing about their age.
 	ForeignUpTo uint64
+	// SupersededUpTo is the stream sequence up to which a limit for each subject has held. It counts if the stream has no such limit now.
+	SupersededUpTo uint64
 	// Accepted is when an operator last accepted an incident, such as the loss of a stream. It may be zero.
 	Accepted time.Time
 	// Replay is set while a lost slot is replaced. A window with a start may then be compared with a stream that removes consumed messages.
@@ -38,6 +40,14 @@ type TableAndStream struct {
 // RemovesConsumed reports whether the stream may lack a message because it was delivered.
 func (s *TableAndStream) RemovesConsumed() bool {
 	return s.Stream != nil && s.Stream.Retention != jetstream.LimitsPolicy
+}
+
+// keepsOnlyNewest reports whether the stream drops, or once dropped, a message when newer ones of its subject arrive.
+func (s *TableAndStream) keepsOnlyNewest() bool { return s.supersedes(1) }
+
+// supersedes reports whether the message at a stream sequence may have replaced older ones of its subject.
+func (s *TableAndStream) supersedes(seq uint64) bool {
+	return s.Stream != nil && (s.Stream.MaxMsgsPerSubject > 0 || seq <= s.SupersededUpTo)
 }
 
 // Comparison is the input of Compare. The caller has to keep this order: take the snapshot of Tx, wait until the source has

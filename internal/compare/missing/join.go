@@ -53,7 +53,7 @@ func (r *run) join(ctx context.Context) error {
 	newest := map[uint64]int64{} // by aggregate: the number of its last stored row
 	if slices.ContainsFunc(r.found.sides, func(s *side) bool { return s.keepsOnlyNewest() }) {
 		err := r.eachPair(func(p *pair, _ string) {
-			if p.seq != 0 && r.found.sides[p.side].keepsOnlyNewest() {
+			if p.seq != 0 && r.found.sides[p.side].supersedes(p.seq) {
 				newest[p.aggregate] = max(newest[p.aggregate], p.rowNumber)
 			}
 		})

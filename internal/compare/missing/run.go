@@ -129,7 +129,7 @@ func (r *run) open(ctx context.Context) (err error) {
 		}
 		byName[s.Stream.Name] = state
 		r.states = append(r.states, state)
-		r.Recent = r.Recent && s.Stream.MaxMsgsPerSubject <= 0 // a row may be superseded by one that is not recent
+		r.Recent = r.Recent && !s.keepsOnlyNewest() // a row may be superseded by one that is not recent
 	}
 	return nil
 }

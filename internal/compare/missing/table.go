@@ -55,9 +55,6 @@ func (t *table) isDated() bool { return t.sql.CreatedName() != "" }
 // showsAge reports whether a column tells recent rows from old ones.
 func (t *table) showsAge() bool { return t.ordered || t.isDated() }
 
-// keepsOnlyNewest reports whether the stream drops a message when newer ones of its subject arrive.
-func (t *table) keepsOnlyNewest() bool { return t.Stream != nil && t.Stream.MaxMsgsPerSubject > 0 }
-
 // identity returns the list for SELECT that identify reads.
 func (t *table) identity() string {
 	return t.sql.Identity(t.keepsOnlyNewest() || t.filter.aggregate != "")

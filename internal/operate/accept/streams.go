@@ -117,7 +117,7 @@ func (a *Acceptance) checkStream(ctx context.Context, st *publish.Stream, cp *pu
 		f.Purged = errors.Is(err, publish.ErrPurged)
 
 		// The new checkpoint needs the fingerprint of the stream as it is now.
-		watch = st.NewVerifier(publish.Fingerprint{})
+		watch = st.NewVerifier(publish.Fingerprint{SubjectLimit: cp.Fingerprints[st.Name].SubjectLimit})
 		err = ignoreUncovered(watch.Check(ctx, publish.Mark{}))
 	}
 	if err != nil {

@@ -78,7 +78,7 @@ func (m *Maintainer) provenFrom(ctx context.Context, conn *publish.Conn, cp *pub
 	if err != nil {
 		return selfcheck.NoProof, err
 	}
-	removed, _, err := selfcheck.RemovedByLimits(ctx, conn, t.source.StreamName)
+	removed, _, err := selfcheck.RemovedByLimits(ctx, conn, t.source.StreamName, cp)
 	if err != nil {
 		return selfcheck.NoProof, err
 	}
