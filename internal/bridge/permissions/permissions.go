@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
@@ -33,11 +34,17 @@ type Watcher struct {
 	// asking is held during a check, so that an answer never replaces a later one.
 	asking sync.Mutex
 
+	// awaitsProof is set while a need is denied, and no acknowledged event has shown that NATS maps it.
+	awaitsProof atomic.Bool
+
 	mu sync.Mutex
-	// conn, needs and patterns are those of the last call of Check.
-	conn     *publish.Conn
-	needs    []need
-	patterns patterns
+	// conn and the next four fields are those of the last call of Check.
+	conn       *publish.Conn
+	needs      []need
+	patterns   patterns
+	listed     []string
+	sourceName string
+	trial      trial
 	// refused is the subject whose refusal last ended a session, or "" once it is allowed.
 	refused string
 	// lacking is the need that the server's last answer denied, or "".
@@ -55,6 +62,7 @@ func (w *Watcher) Check(ctx context.Context, conn *publish.Conn, src *source.Sou
 	needs := needsOf(src, conn)
 	w.mu.Lock()
 	w.conn, w.needs, w.patterns = conn, needs, patternsOf(src)
+	w.listed, w.sourceName = listedSubjects(src), src.Config.Source.Name
 	w.mu.Unlock()
 	w.check(ctx)
 }
@@ -75,6 +83,7 @@ func (w *Watcher) Refused(err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.refused = subject
+	w.noteOutcome(subject, false)
 	w.calmSince = time.Now()
 	w.report()
 }
@@ -90,6 +99,9 @@ func (w *Watcher) check(ctx context.Context) {
 	}
 
 	grant := Ask(ctx, conn)
+	if grant != nil && w.beginTrial(*grant, time.Now()) {
+		w.shareOutcomes(ctx, conn)
+	}
 	if ctx.Err() == nil {
 		w.judge(grant, time.Now())
 	}
@@ -111,7 +123,7 @@ func (w *Watcher) judge(grant *publish.Grant, now time.Time) {
 	}
 
 	// A refused request that is no need may never be made again, for example because someone else has created the stream.
-	refusesNeed := slices.ContainsFunc(w.needs, func(n need) bool { return n.includes(w.refused) })
+	refusesNeed := slices.ContainsFunc(w.needs, func(n need) bool { return n.includes(w.refused) && !w.trial.Accepted[n.String()] })
 	// A standby tries no row, so only a grant ends its refusal.
 	awaitsGrant := refusesNeed && w.health.Readiness().Role == health.RoleStandby
 
@@ -128,9 +140,10 @@ func (w *Watcher) judge(grant *publish.Grant, now time.Time) {
 	}
 }
 
-// deniedNeed returns a need that grant denies, or "". The caller holds mu.
+// deniedNeed returns a need that grant denies and that NATS is not known to map, or "". The caller holds mu.
 func (w *Watcher) deniedNeed(grant publish.Grant) string {
-	if i := slices.IndexFunc(w.needs, func(n need) bool { return n.isDenied(grant) }); i >= 0 {
+	lacks := func(n need) bool { return n.isDenied(grant) && !w.trial.isMapped(n, grant, w.needs, w.listed) }
+	if i := slices.IndexFunc(w.needs, lacks); i >= 0 {
 		return w.needs[i].String()
 	}
 	return ""

@@ -126,3 +126,35 @@ func TestConcealedErrorNamesThePatternOfARowAndTheSubjectOfARequest(t *testing.T
 		}
 	}
 }
+
+func TestOnlyAnAcknowledgedEventProvesAMapping(t *testing.T) {
+	grant := publish.Grant{Allow: []string{"prod.>"}}
+	refuse := func(w *Watcher, subject string) {
+		w.Refused(fmt.Errorf("%w: Permissions Violation for Publish to %q", nats.ErrPermissionViolation, subject))
+	}
+	began := time.Now()
+	later := began.Add(time.Second)
+	for name, c := range map[string]struct {
+		then func(*Watcher)
+		want string
+	}{
+		"no event":                        {func(*Watcher) {}, "events.a.*"},
+		"an event of earlier permissions": {func(w *Watcher) { w.Acknowledged("events.a.1", began.Add(-time.Second)) }, "events.a.*"},
+		"an event of one listed subject":  {func(w *Watcher) { w.Acknowledged("events.a.1", later) }, "other.*"},
+		"an event of each":                {func(w *Watcher) { w.Acknowledged("events.a.1", later); w.Acknowledged("other.1", later) }, ""},
+		"the mapping is removed":          {func(w *Watcher) { w.Acknowledged("events.a.1", later); refuse(w, "events.a.2") }, "events.a.*"},
+		"a neighbour is refused":          {func(w *Watcher) { refuse(w, "events.b.1"); w.Acknowledged("events.a.1", later) }, "events.b.*"},
+		"the permissions change": {func(w *Watcher) {
+			w.Acknowledged("events.a.1", later)
+			w.beginTrial(publish.Grant{Allow: []string{"none"}}, later)
+		}, "events.a.*"},
+	} {
+		w := NewWatcher(health.NewHealth(0), slog.New(slog.DiscardHandler))
+		w.needs, w.listed = []need{{"events.a.*"}, {"events.b.*"}, {"other.*"}}, []string{"events.>", "other.>", "prod.>"}
+		w.beginTrial(grant, began)
+		c.then(w)
+		if got := w.deniedNeed(grant); got != c.want {
+			t.Errorf("%s: %q is denied, want %q", name, got, c.want)
+		}
+	}
+}

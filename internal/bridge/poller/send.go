@@ -215,6 +215,7 @@ func (s *sender) stored(r *ordered.Row, now time.Time) {
 	s.counts.Lock()
 	s.res.Metrics.CountStored(in.Event.EventType)
 	s.counts.Unlock()
+	s.res.Permissions.Acknowledged(r.Msg.Subject, r.Sent)
 	if r.Duplicate {
 		s.res.Metrics.Duplicates.Inc()
 	} else {

@@ -5,12 +5,15 @@ import (
 	"fmt"
 	"net"
 	"net/url"
+	"slices"
 	"strings"
 
+	"github.com/tidegate-cdc/tidegate/internal/bridge/permissions"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/operate/grants"
 	"github.com/tidegate-cdc/tidegate/internal/process/natsuser"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/text/wildcard"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -65,6 +68,10 @@ func checkPermissions(ctx context.Context, f *Facts) []Finding {
 		return one(couldNotCheck("which permissions the bridge needs", err))
 	}
 	if f.grants != nil {
+		if f.source != nil {
+			mapped := permissions.Mapped(ctx, f.nats, f.source, f.grants.Publish)
+			need.Publish = slices.DeleteFunc(need.Publish, func(s grants.Subject) bool { return wildcard.AnyCovers(mapped, s.Name) })
+		}
 		return one(compareGrants(f.config, f.jwt, f.grants, need))
 	}
 

@@ -85,7 +85,7 @@ func TestOnlyANewMappingLeavesARowAsItWasSeen(t *testing.T) {
 func TestRecordsDoNotShareAKey(t *testing.T) {
 	var keys []string
 	for _, source := range []string{"a", "b"} {
-		keys = append(keys, PolledKey(source), ConsumersKey(source), GapKey(source), OwnerKey(source), ContestKey(source), PublishingKey(source))
+		keys = append(keys, PolledKey(source), ConsumersKey(source), MappedKey(source), GapKey(source), OwnerKey(source), ContestKey(source), PublishingKey(source))
 		keys = append(keys, settledRecord(source).Key, AnswerKey(source, 1), AnswerKey(source, 2))
 		for _, name := range []string{"t", "u"} {
 			keys = append(keys, PollKey(source, name, 0), PollKey(source, name, 1), partOf(source, name, 0), partOf(source, name, 1))

@@ -158,6 +158,9 @@ func IDsKeys(source string) string { return answerKey + source + ".ids.*" }
 // ConsumersKey returns the key that describes the consumers that are late, or have lost events. Answers does not match it.
 func ConsumersKey(source string) string { return answerKey + source + ".consumers.history" }
 
+// MappedKey returns the key that says which denied subjects NATS accepts, because it maps them. Answers does not match it.
+func MappedKey(source string) string { return answerKey + source + ".subjects.mapped" }
+
 // GapKey returns the key of the record of a source's open gap.
 func GapKey(source string) string { return answerKey + source + ".gap" }
 

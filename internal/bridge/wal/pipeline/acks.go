@@ -66,6 +66,7 @@ func (s *Session) stored(p *ordered.Row, now time.Time) {
 		m.CommitToAck.Observe(max(0, now.Sub(r.Event.CommittedAt).Seconds()))
 	}
 	m.CountStored(r.Event.EventType)
+	s.Resources.Permissions.Acknowledged(p.Msg.Subject, p.Sent)
 	if p.Duplicate {
 		m.Duplicates.Inc()
 	} else {
