@@ -166,6 +166,22 @@ func TestRecreatedStreamIsReadFromItsBeginning(t *testing.T) {
 	e.waitApplied(t, "a", 1, 2, 3, 4)
 }
 
+// The recorded creation time is moved back, which is the same as if NATS had moved the stream's forward. The ids are deleted, so that only the
+// position prevents a repeat.
+func TestPositionOutlastsAChangedCreationTime(t *testing.T) {
+	t.Parallel()
+	e := newEnv(t, jetstream.StreamConfig{})
+	stop := start(t, e.consumer(t, inbox.Config{}, record))
+	e.publish(t, message("a", 1), message("a", 2))
+	e.waitTrue(t, "SELECT count(*) = 1 FROM tidegate_inbox.reader WHERE seq = 2")
+	stop()
+	testkit.Exec(t, e.url, "UPDATE tidegate_inbox.reader SET stream = 'OUTBOX@2020-01-01T00:00:00Z'; DELETE FROM tidegate_inbox.processed")
+
+	start(t, e.consumer(t, inbox.Config{}, record))
+	e.publish(t, message("a", 3))
+	e.waitApplied(t, "a", 1, 2, 3)
+}
+
 // TestRestoredStreamLosesNothing restores a stream from a backup with only its first message. New messages then get sequences that the consumer
 // has read before.
 func TestRestoredStreamLosesNothing(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/internal/text/wildcard"
 )
 
@@ -137,4 +138,23 @@ func TestSubjectsCover(t *testing.T) {
 			t.Errorf("%s covers %s: %v", c.pattern, c.subject, got)
 		}
 	}
+}
+
+func TestTheLargestMessageIsOneThatTheFileStoreHolds(t *testing.T) {
+	c := connectWith(t, Config{URL: testkit.NATS(t, testkit.NATSMaxPayload(64<<20)).URL()}, Hooks{})
+	s, err := c.EnsureStream(testContext(t), StreamConfig{Name: "S", Create: true}, []string{"x.*"}, false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := rowFor(s, "a", 1)
+	r.Msg.Subject = "x." + strings.Repeat("a", 3900)
+	r.Msg.Body = make([]byte, c.MaxPayload()-headerSize(r)+1)
+	if limit, is := errors.AsType[*LimitError](s.Check(&r.Msg, c.MaxPayload())); !is || !strings.Contains(limit.Error(), "can store") {
+		t.Errorf("for one byte more than the limit: got %v", limit)
+	}
+	r.Msg.Body = r.Msg.Body[1:]
+	if err := s.Check(&r.Msg, c.MaxPayload()); err != nil {
+		t.Fatal(err)
+	}
+	put(t, c, r)
 }

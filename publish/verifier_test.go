@@ -363,3 +363,48 @@ func TestOlderMessagesMayExpireAfterTheNewestWasDeleted(t *testing.T) {
 		}
 	}
 }
+
+// The times of a fingerprint are moved back, which is the same as if the server had moved the stream's creation time forward.
+func TestAnotherCreationTimeIsALossOnlyIfTheStreamIsYoungerThanItsLastCheck(t *testing.T) {
+	for name, c := range map[string]struct {
+		storedBefore, lastBefore time.Duration
+		lost                     bool
+	}{
+		"created before our message":         {},
+		"created before another's message":   {storedBefore: time.Hour},
+		"created again, with as many stored": {storedBefore: time.Hour, lastBefore: time.Hour, lost: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			conn, v, m := verifiedStream(t, jetstream.StreamConfig{Retention: jetstream.WorkQueuePolicy})
+			stream, err := conn.JetStream().Stream(testContext(t), "S")
+			if err == nil {
+				err = stream.Purge(testContext(t)) // as consumers would
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+			f := v.Fingerprint()
+			f.Created, f.StoredAt, f.LastAt = f.Created.Add(-2*time.Hour), f.StoredAt.Add(-c.storedBefore), f.LastAt.Add(-c.lastBefore)
+
+			if err := v.Stream().NewVerifier(f).Check(testContext(t), m); IsLoss(err) != c.lost || (err != nil && !c.lost) {
+				t.Errorf("got %v, want a loss: %t", err, c.lost)
+			}
+		})
+	}
+}
+
+func TestTheEndOfALimitForEachSubjectIsRemembered(t *testing.T) {
+	conn, v, m := verifiedStream(t, jetstream.StreamConfig{MaxMsgsPerSubject: 1})
+	if _, err := conn.JetStream().UpdateStream(testContext(t), jetstream.StreamConfig{Name: "S", Subjects: []string{"x.>"}}); err != nil {
+		t.Fatal(err)
+	}
+	for n := 11; n <= 12; n++ {
+		err := v.Check(testContext(t), m)
+		if f := v.Fingerprint(); err != nil || f.SupersededUpTo() != 10 {
+			t.Fatalf("got %+v and %v, want a limit up to sequence 10", f.SubjectLimit, err)
+		}
+		r := rowFor(v.Stream(), "a1", n)
+		r.Msg.Subject = "x.a1"
+		m = Mark{Seq: put(t, conn, r), MsgID: r.Msg.ID}
+	}
+}

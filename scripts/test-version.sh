@@ -68,7 +68,7 @@ test_postgres() {
 	run internal/bridge/wal/tablecopy -test.run 'TestPartitionsCause|TestLockedTable|TestSourceWithoutOutboxes|TestPublicationsThatDisagree'
 	run internal/bridge/wal/start -test.run 'LeavesAStartAlone|OrphanedHolder'
 	run internal/accounting/unsent
-	run test/versions
+	run test/versions -test.skip '^TestNATS'
 	run test/chaos -test.run TestTheCopyEqualsTheTable
 	run_faults
 }
@@ -81,7 +81,9 @@ test_nats_server() {
 	own+='|TestServerWithoutJetStreamIsRefusedWithAHint|TestSlowLoginIsRetried|TestLimitOfConnectionsIsRetried'
 	own+='|TestConsumersAreCountedIfTheyMayNotBeListed|TestStreamThatAcknowledgesBeforeItWritesIsRefused'
 	own+='|TestSubjectThatBeginsWithAWildcardNamesTheMissingKey|TestAStreamKeepsOnlyWhatItsConsumersAreKnownToWant'
+	local not='^$'
 	if [[ $version == 2.9.* ]]; then
+		not='^TestNATSRollback' # nats-server supports no rollback that far
 		own+='|^TestMessagesAreFoundUnderTransformedSubjects$' # subject transforms need 2.10
 		own+='|^TestLiftedLimitIsNoPurgeAndHidesNone$/^retention$' # so does a change of retention
 		own+='|^TestNewConsumerIsAskedAgainUntilItIsReached$' # 2.9 does not answer a request to an unknown consumer
@@ -89,7 +91,7 @@ test_nats_server() {
 	fi
 	run publish -test.skip "$own"
 	run internal/ordered -test.skip '^TestBusyAggregatesAreStoredInBatches$|^TestPartlyStoredBatchIsCompleted$|FromAnotherDomain' # batches need 2.14.6
-	run test/versions
+	run test/versions -test.skip "$not"
 	run_faults
 }
 

@@ -40,8 +40,10 @@ var natsBinary = sync.OnceValues(func() (string, error) {
 	if path := os.Getenv(NATSBinEnv); path != "" {
 		return path, nil
 	}
-	return build("natsd", "/internal/testkit/natsd")
+	return newestNATS()
 })
+
+var newestNATS = sync.OnceValues(func() (string, error) { return build("natsd", "/internal/testkit/natsd") })
 
 // NATS starts a server for one test.
 func NATS(t testing.TB, options ...NATSOption) *NATSServer {
@@ -200,6 +202,21 @@ func (n *NATSServer) Restart(t testing.TB) {
 	t.Helper()
 	n.Stop(t)
 	n.Start(t)
+}
+
+// Upgrade restarts the server as the version in go.mod, whatever NATSBinEnv selects.
+func (n *NATSServer) Upgrade(t testing.TB) { t.Helper(); n.restartAs(t, newestNATS) }
+
+// RollBack undoes Upgrade.
+func (n *NATSServer) RollBack(t testing.TB) { t.Helper(); n.restartAs(t, natsBinary) }
+
+func (n *NATSServer) restartAs(t testing.TB, find func() (string, error)) {
+	t.Helper()
+	var err error
+	if n.program, err = find(); err != nil {
+		t.Fatal(err)
+	}
+	n.Restart(t)
 }
 
 // Backup returns a copy of the server's store. It restarts the server.

@@ -318,6 +318,15 @@ func TestRowsSupersededOnTheirSubjectAreNotMissing(t *testing.T) {
 	}
 }
 
+func TestALiftedLimitExplainsOnlyTheRowsThatItHasReplaced(t *testing.T) {
+	s := newSetup(t, 100, jetstream.StreamConfig{})
+	s.putRows(41, 100, 55) // the limit has left the newest of the first 50 rows, and row 55 was lost later
+	counts, findings := s.compare(func(c *missing.Comparison) { c.Window.All, c.Sides[0].SupersededUpTo = true, 10 })
+	if got := strings.Join(findings, ", "); got != "missing 55" || counts.Superseded != 40 {
+		t.Errorf("%s, %+v", got, counts)
+	}
+}
+
 // TestCompareWorksWithoutAnOrderingColumn uses text ids, which do not order the rows. They are read in the order of created_at.
 func TestCompareWorksWithoutAnOrderingColumn(t *testing.T) {
 	unordered := func(s *setup) { testkit.Exec(t, s.url, "ALTER TABLE outbox ALTER id TYPE text") }
