@@ -13,7 +13,7 @@ func TestAMappedSubjectNeedsOnlyThePermissionOfItsTarget(t *testing.T) {
 	for _, mode := range []env.Mode{env.Slot, env.Mark} {
 		t.Run(mode.String(), func(t *testing.T) {
 			t.Parallel()
-			server := testkit.NATS(t, testkit.NATSBridgeUser(`{publish: {deny: ["outbox.>"]}}`), testkit.NATSConf(`mappings {"outbox.>": "prod.outbox.>"}`))
+			server := testkit.NATS(t, testkit.NATSBridgeUser(`permissions: {publish: {deny: ["outbox.>"]}}`), testkit.NATSConf(`mappings {"outbox.>": "prod.outbox.>"}`))
 			s := env.New(t, env.Options{
 				Mode: mode, NATSURL: server.BridgeURL(), AdminURL: server.URL(), JS: server.JetStream(t),
 				Config: strings.Replace(env.Config, "duplicate_window", `subjects: ["outbox.>", "prod.outbox.>"], duplicate_window`, 1),
