@@ -83,10 +83,10 @@ func TestNATSRollbackIsNamedAndItsStepWorks(t *testing.T) {
 	s.NATS.RollBack(t)
 	insert(t, s, 10)
 	if streamGoesOffline {
-		for _, args := range [][]string{{"doctor", "--json"}, {"status", "--json", "--bridge", p.URL("")}} {
+		for _, args := range [][]string{{"doctor"}, {"status", "--bridge", p.URL("")}} {
 			testkit.Eventually(t, timeout, func() bool {
 				code, out := s.Program.Run(t, timeout, testkit.Call{Args: args, Config: s.Config})
-				return code != 0 && strings.Contains(out, natsfault.OldServer.Step())
+				return code != 0 && strings.Contains(strings.Join(strings.Fields(out), " "), natsfault.OldServer.Step())
 			}, "%s fails, and has the step", args[0])
 		}
 		s.NATS.Upgrade(t)
