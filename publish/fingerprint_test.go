@@ -25,8 +25,8 @@ func TestWhenTheStateOfAStreamIsEnough(t *testing.T) {
 		{"the stream ends too early", Fingerprint{Seq: 3}, streamInfo{state: State{First: 1, Last: 8, Messages: 8}}, false},
 		{"the limits have changed", Fingerprint{Seq: 3}, streamInfo{state: whole, config: limited}, false},
 		{"the beginning is gone", Fingerprint{Seq: 3}, streamInfo{state: shortened}, false},
-		{"limits explain a later beginning", Fingerprint{Seq: 3, Limited: true}, streamInfo{state: shortened, config: limited}, true},
-		{"limits do not explain an empty stream", Fingerprint{Seq: 3, Limited: true}, streamInfo{state: empty, config: limited}, false},
+		{"limits explain a later beginning", Fingerprint{Seq: 3, Limited: true, SubjectLimit: SubjectLimit{Holds: true}}, streamInfo{state: shortened, config: limited}, true},
+		{"limits do not explain an empty stream", Fingerprint{Seq: 3, Limited: true, SubjectLimit: SubjectLimit{Holds: true}}, streamInfo{state: empty, config: limited}, false},
 		{"consumers explain an empty stream", Fingerprint{Seq: 3, Consumed: true}, streamInfo{state: empty, config: consumed}, true},
 	} {
 		if got := c.before.provesIntact(&c.now, Mark{Seq: 9, MsgID: "id"}); got != c.want {

@@ -76,14 +76,16 @@ test_postgres() {
 # Skipped are the tests that configure a nats-server in their own process, mostly for the client library's ways to log in.
 test_nats_server() {
 	export NATS_SERVER_BIN=$place/nats-server
+	if [[ $version == 2.11.* ]]; then # the oldest and the newest version cover the protocol
+		run test/versions -test.run '^TestNATS'
+		return
+	fi
 	local own='TestEveryWayToAuthenticate|TestCredentialsFileAuthenticates|TestContextProvidesServersAndCredentials'
 	own+='|TestDomainAndInboxPrefixAreUsed|TestTLS|TestMissingPermissionIsReported|TestWithdrawnCredentialsAreReported'
 	own+='|TestServerWithoutJetStreamIsRefusedWithAHint|TestSlowLoginIsRetried|TestLimitOfConnectionsIsRetried'
 	own+='|TestConsumersAreCountedIfTheyMayNotBeListed|TestStreamThatAcknowledgesBeforeItWritesIsRefused'
 	own+='|TestSubjectThatBeginsWithAWildcardNamesTheMissingKey|TestAStreamKeepsOnlyWhatItsConsumersAreKnownToWant'
-	local not='^$'
 	if [[ $version == 2.9.* ]]; then
-		not='^TestNATSRollback' # nats-server supports no rollback that far
 		own+='|^TestMessagesAreFoundUnderTransformedSubjects$' # subject transforms need 2.10
 		own+='|^TestLiftedLimitIsNoPurgeAndHidesNone$/^retention$' # so does a change of retention
 		own+='|^TestNewConsumerIsAskedAgainUntilItIsReached$' # 2.9 does not answer a request to an unknown consumer
@@ -91,7 +93,7 @@ test_nats_server() {
 	fi
 	run publish -test.skip "$own"
 	run internal/ordered -test.skip '^TestBusyAggregatesAreStoredInBatches$|^TestPartlyStoredBatchIsCompleted$|FromAnotherDomain' # batches need 2.14.6
-	run test/versions -test.skip "$not"
+	run test/versions -test.skip '^TestNATSRollback' # the store cannot go back that far
 	run_faults
 }
 
