@@ -101,12 +101,17 @@ func (m Migration) sql() (string, error) {
 	}
 	switch m.Version {
 	case previousPlaceVersion:
-		text = append(text, placePrivilegesSQL...)
+		text = append(text, placePrivilegesSQL+flattenSQL(capture.DumpsNested+" AND proname = 'previous_place'")...)
 	case degreesVersion: // the file has the definition of 0.4.0, whose results are the same
 		replace := "DO " + pgquote.Dollar("place", " BEGIN IF "+outdatedPlace+" THEN\n"+placeSQL+"END IF; END ") + ";\n"
-		return replace + strings.NewReplacer("{dumps}", capture.DumpsNested, "{replaceable}", replaceable).Replace(placeNestedSQL), nil
+		return replace + flattenSQL(capture.DumpsNested), nil
 	}
 	return anonymous.RevokeNew(gooseMark.ReplaceAllString(string(text), "")), nil
+}
+
+// flattenSQL returns the statement that makes functions undo the nesting of collections. dumps is the condition for their rows of pg_proc.
+func flattenSQL(dumps string) string {
+	return strings.NewReplacer("{dumps}", dumps, "{replaceable}", replaceable).Replace(placeNestedSQL)
 }
 
 var gooseMark = regexp.MustCompile(`(?m)^-- \+goose .*\n`)

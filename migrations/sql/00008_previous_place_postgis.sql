@@ -58,8 +58,7 @@ BEGIN
             BEGIN
                 IF kind NOT IN ('LINESTRING', 'POLYGON', 'MULTIPOLYGON') THEN
                     -- Without empty members: ST_PointOnSurface of points or lines with one crashes the server (GEOS 3.11).
-                    shape := (SELECT postgis.ST_Collect(geom) FROM postgis.ST_Dump(CASE WHEN postgis.GeometryType(shape) ~ 'COLLECTION' -- too deep, it crashes
-                        THEN postgis.ST_CollectionHomogenize(shape) ELSE shape END) WHERE NOT postgis.ST_IsEmpty(geom));
+                    shape := (SELECT postgis.ST_Collect(geom) FROM postgis.ST_Dump(shape) WHERE NOT postgis.ST_IsEmpty(geom));
                 END IF;
                 point := postgis.ST_PointOnSurface(shape);
                 IF postgis.ST_X(point) BETWEEN xmin AND xmax AND postgis.ST_Y(point) BETWEEN ymin AND ymax THEN
