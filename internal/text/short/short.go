@@ -9,7 +9,6 @@ import (
 
 // Text returns text with at most n characters. An ellipsis shows that some are missing.
 func Text(text string, n int) string {
-	text = text[:min(len(text), (n+1)*utf8.UTFMax)] // the rest may be long
 	if utf8.RuneCountInString(text) <= n {
 		return text
 	}
