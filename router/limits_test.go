@@ -12,7 +12,7 @@ import (
 func TestLongValuesAreRefusedBeforeTheyAreEncoded(t *testing.T) {
 	long := bytes.Repeat([]byte("%"), 1<<20)
 	for want, set := range map[string]func(*event.Event){
-		"its subject has at least":             func(ev *event.Event) { ev.AggregateType = long },
+		"bytes or more: at most 3840":          func(ev *event.Event) { ev.AggregateType = long },
 		"the longest is Tidegate-Aggregate-Id": func(ev *event.Event) { ev.AggregateID = long },
 		"the longest is Tidegate-Event-Type":   func(ev *event.Event) { ev.EventType = long },
 		"the longest is Nats-Msg-Id":           func(ev *event.Event) { ev.ID, ev.Key = long, long },

@@ -116,7 +116,7 @@ func (r *Route) checkLength(ev *event.Event, what string) error {
 	size := len(r.text) + r.omitted
 	switch {
 	case r.omitted > 0:
-		return r.poison(ev, "", fmt.Sprintf("%s has at least %d bytes: at most %d are allowed", what, size, r.config.MaxSubject))
+		return r.poison(ev, "", fmt.Sprintf("%s has %d bytes or more: at most %d are allowed", what, size, r.config.MaxSubject))
 	case size > r.config.MaxSubject:
 		return r.poison(ev, "", fmt.Sprintf("%s has %d bytes: at most %d are allowed", what, size, r.config.MaxSubject))
 	}

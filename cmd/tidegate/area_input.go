@@ -86,7 +86,8 @@ func fromWKT(text string) ([]byte, error) {
 		}
 		_, text, _ = strings.Cut(text, ";")
 	}
-	if strings.Count(text, ",") >= maxWKTPositions || strings.Count(text, "(") > maxWKTParts {
+	parts := strings.Count(text, "(") + strings.Count(text, "Y") + strings.Count(text, "y") // only EMPTY, POLYGON and GEOMETRY have a Y
+	if strings.Count(text, ",") >= maxWKTPositions || parts > maxWKTParts {
 		return nil, fmt.Errorf("it has more than the limit of %d positions, or of %d parts: simplify it, as with ST_SimplifyPreserveTopology", maxWKTPositions, maxWKTParts)
 	}
 	depth := 0
