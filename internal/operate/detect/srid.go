@@ -28,7 +28,7 @@ func sridQuestion(key, table, column string) config.Question {
 	return config.Question{
 		Key: key,
 		Text: "What do the coordinates in " + column + " of " + table + " mean? There are geometries without an SRID. " +
-			"If they are projected, write the number of their SRID, such as 25832.",
+			"If they are projected, set assume_srid to the number of their SRID, such as 25832.",
 		Answers: []config.Answer{{Value: 4326, Meaning: "they are longitude and latitude, in this order"}},
 	}
 }
