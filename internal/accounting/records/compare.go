@@ -29,6 +29,7 @@ func (s Store) TablesAndStreams(ctx context.Context, outboxes []*source.Outbox, 
 		streams[name] = &publish.Stream{Name: name}
 	}
 
+	superseded := map[string]uint64{}
 	for _, o := range outboxes {
 		name := o.StreamName
 		if _, tried := streams[name]; !tried {
@@ -36,11 +37,15 @@ func (s Store) TablesAndStreams(ctx context.Context, outboxes []*source.Outbox, 
 		}
 		var side missing.TableAndStream
 		err := unopened[name]
+		if _, isRead := superseded[name]; err == nil && !isRead {
+			superseded[name], err = s.supersededUpTo(ctx, name, cp)
+			unopened[name] = err
+		}
 		if err == nil {
 			side, err = s.TableAndStream(ctx, ids, o, streams[name], cp)
 		}
 		if err == nil {
-			side.Absent = slices.Contains(absent, name)
+			side.Absent, side.SupersededUpTo = slices.Contains(absent, name), superseded[name]
 			sides = append(sides, side)
 		} else if err := failed(o, err); err != nil {
 			return nil, err
@@ -55,13 +60,9 @@ func (s Store) TableAndStream(ctx context.Context, ids IDs, o *source.Outbox, st
 	side = missing.TableAndStream{Table: o.Spec(), Stream: st}
 	if cp != nil {
 		side.ForeignUpTo = cp.ForeignUpTo[st.Name]
+		side.SupersededUpTo = cp.SupersededUpTo(st.Name)
 		side.Accepted = cp.AcceptedAt
 		if side.Cut, err = s.cutOf(ctx, o, cp); err != nil {
-			return side, err
-		}
-	}
-	if st != nil {
-		if side.SupersededUpTo, err = s.supersededUpTo(ctx, st.Name, cp); err != nil {
 			return side, err
 		}
 	}
