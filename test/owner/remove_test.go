@@ -144,8 +144,9 @@ func TestRemoveLeadsToAFreshStartAfterAnyReset(t *testing.T) {
 					p.Role.Grant(t, p.Config, nil)
 					refused := p.Launch(t)
 					refused.Wait(t, timeout)
-					if !strings.Contains(refused.Log(), "tidegate remove") || !strings.Contains(refused.Log(), "tidegate recover") {
-						t.Errorf("the error does not name both commands:\n%s", refused.Log())
+					recreated := history != "nats"
+					if strings.Contains(refused.Log(), "tidegate remove") != recreated || !strings.Contains(refused.Log(), "tidegate recover") {
+						t.Errorf("the error must name recover, and remove only if the tables were recreated (%t):\n%s", recreated, refused.Log())
 					}
 				}
 				p.wantOK(p.remove(p.Config, args...), env.Source)
