@@ -204,8 +204,11 @@ func TestTheReportOutlastsARestartAndEndsAfterTheCure(t *testing.T) {
 	t.Parallel()
 	events := outbox{name: "events"}
 	s := start(t, "1s", events, outbox{name: "unreadable"})
+	env.Stop(t, s.bridge) // a running one may be between its check of the privilege and its read
+	s.AwaitSessionsEnded(t)
 	testkit.Exec(t, s.URL, "REVOKE SELECT ON unreadable FROM "+s.Role.Name) // the role's oracle fails if the bridge tries to read it
 	testkit.Exec(t, s.URL, outbox{name: "unreadable"}.sql(insert+update)+events.sql(insert+update))
+	s.bridge = s.Start(t)
 	s.awaitReport("events")
 	s.AwaitConfirmed(t, timeout)
 	s.bridge.Kill(t)
