@@ -11,18 +11,67 @@ import (
 // nodes are nodes of a web page, in the order of its source.
 type nodes []*html.Node
 
-// parsePage returns all nodes of a page, without scripts, styles and drawings. A page that is nested too deeply for the parser has none.
+const (
+	// maxNodes is how many nodes of a page are read. A node of two bytes takes more than a hundred in memory.
+	maxNodes = 20_000
+	// maxDepth is how many elements may be open. The content of a deeper one follows it.
+	maxDepth = 128
+)
+
+var (
+	isUnseen = is(atom.Script, atom.Style, atom.Svg)
+	isVoid   = is(atom.Area, atom.Base, atom.Br, atom.Col, atom.Embed, atom.Hr, atom.Img, atom.Input, atom.Link, atom.Meta, atom.Source, atom.Track, atom.Wbr)
+	// endsParagraph matches the elements before which </p> may be left out.
+	endsParagraph = is(atom.Address, atom.Article, atom.Aside, atom.Blockquote, atom.Details, atom.Div, atom.Dl, atom.Fieldset, atom.Figure,
+		atom.Footer, atom.Form, atom.H1, atom.H2, atom.H3, atom.H4, atom.H5, atom.H6, atom.Header, atom.Hr, atom.Main, atom.Nav, atom.Ol,
+		atom.P, atom.Pre, atom.Section, atom.Table, atom.Ul)
+)
+
+// parsePage returns the first maxNodes nodes of a page, without scripts, styles and drawings. It makes at most one node of each token.
+// html.Parse would copy every unclosed <b> into every later paragraph, so that a small page could take gigabytes.
 func parsePage(markup string) nodes {
-	root, err := html.ParseWithOptions(strings.NewReader(markup), html.ParseOptionEnableScripting(false))
-	if err != nil {
-		return nil
-	}
-	for _, n := range slices.Collect(root.Descendants()) {
-		if is(atom.Script, atom.Style, atom.Svg)(n) {
-			n.Parent.RemoveChild(n)
+	root := &html.Node{Type: html.DocumentNode}
+	open := nodes{root}
+	tokens := html.NewTokenizer(strings.NewReader(markup))
+	for count := 0; count < maxNodes && tokens.Next() != html.ErrorToken; {
+		t := tokens.Token()
+		n := &html.Node{Type: html.ElementNode, DataAtom: t.DataAtom, Data: t.Data, Attr: t.Attr}
+		switch t.Type {
+		case html.EndTagToken:
+			open = open.closing(t.Data)
+			continue
+		case html.TextToken:
+			n.Type = html.TextNode
+		case html.CommentToken, html.DoctypeToken:
+			n.Type = html.CommentNode
+		default:
+			if endsParagraph(n) {
+				open = open.closing("p")
+			}
+			if t.DataAtom == atom.Noscript || open.from(is(atom.Svg)) != nil {
+				tokens.NextIsNotRawText()
+			}
+		}
+
+		count++
+		if !isUnseen(n) {
+			open[len(open)-1].AppendChild(n)
+		}
+		if t.Type == html.StartTagToken && !isVoid(n) && (len(open) < maxDepth || len(open) == maxDepth && isUnseen(n)) {
+			open = append(open, n)
 		}
 	}
 	return slices.AppendSeq(nodes{root}, root.Descendants())
+}
+
+// closing returns the elements that stay open after an end tag.
+func (ns nodes) closing(tag string) nodes {
+	for i := len(ns) - 1; i > 0; i-- {
+		if ns[i].Data == tag {
+			return ns[:i]
+		}
+	}
+	return ns
 }
 
 // from returns the nodes from the first match on, or none.

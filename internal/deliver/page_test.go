@@ -1,7 +1,9 @@
 package deliver
 
 import (
+	"fmt"
 	"net/http"
+	"runtime"
 	"strings"
 	"testing"
 )
@@ -43,11 +45,38 @@ func TestReasonNamesTheExceptionOfAnErrorPage(t *testing.T) {
 		"PHP, as text":      {"ok\n" + ofPHP + "\nStack trace:", ofPHP},
 		"Xdebug":            {"<br />\n<font><table>\n<tr><th><span>( ! )</span> " + ofPHP + "</th></tr>\n", ofPHP},
 
+		"unclosed paragraph": {"<html><h1>Oops</h1><p>no <b>total<div>Home</div>", "Oops: no total"},
+		"drawing":            {"<html><svg><title>Logo</title><path/></svg><noscript><h1>Oops</h1></noscript>", "Oops"},
+		"deep":               {strings.Repeat("<div>", 1000) + "<script>a()</script>no total", "no total"},
+
 		"endless style": {"<html>Sorry<style>" + strings.Repeat("a", maxAnswer), "Sorry"},
 	} {
 		a := answeringHTML(t, defaultOptions(), http.StatusInternalServerError, c.page)
 		if got := a.post(t.Context(), anyEvent).quoted; got != "POST got 500 Internal Server Error: "+c.want {
 			t.Errorf("%s: the reason is %q, want %q after the status", name, got, c.want)
+		}
+	}
+}
+
+func TestReadingAPageTakesLittleMemoryWhateverItsShape(t *testing.T) {
+	var unclosed, attributes strings.Builder
+	for i := range 400 {
+		fmt.Fprintf(&unclosed, "<b id=%d>", i)
+		fmt.Fprintf(&attributes, " a%d", i)
+	}
+
+	for name, page := range map[string]string{
+		"unclosed elements": "<p>" + unclosed.String() + strings.Repeat("<p>x", 2000),
+		"many attributes":   "<p><b" + attributes.String() + ">" + strings.Repeat("<p>x", 5000),
+		"stray end tags":    "<p>" + strings.Repeat("x</a>", maxAnswer/5),
+		"many paragraphs":   strings.Repeat("<p>x", maxAnswer/4),
+	} {
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		got := excerpt("<h1>no total</h1>"+page, nil)
+		runtime.ReadMemStats(&after)
+		if used := (after.TotalAlloc - before.TotalAlloc) >> 20; used > 16 || !strings.HasPrefix(got, "no total") {
+			t.Errorf("%s: %d MiB were allocated for the excerpt %q", name, used, got)
 		}
 	}
 }
