@@ -1,6 +1,7 @@
 package outbox
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -18,6 +19,8 @@ const (
 	maxSubject = 3840
 	// ownHeaders is enough room for the bridge's own headers, without the event's type and aggregate.
 	ownHeaders = 1024
+	// maxWhole and maxFraction are how many digits PostgreSQL stores before and after a number's point. It reads no exponent above maxExponent.
+	maxWhole, maxFraction, maxExponent = 131072, 16383, 1<<30 - 2
 )
 
 // check returns why the event could not be stored or published, as the bridge would park its row. size is that of the body,
@@ -144,6 +147,14 @@ func checkPayload(text []byte) (size int, err error) {
 		case c == '"':
 			quoted = !quoted
 			size++
+		case !quoted && (c == '-' || '0' <= c && c <= '9'):
+			printed, length := number(text[i:])
+			if printed == 0 {
+				return 0, fmt.Errorf("the payload has the number %.40s, and jsonb stores at most %d digits before the point and %d after it: pass it as a string",
+					text[i:i+length], maxWhole, maxFraction)
+			}
+			size += printed
+			i += length - 1
 		case quoted || c > ' ':
 			size++
 			if !quoted && (c == ',' || c == ':') {
@@ -152,6 +163,41 @@ func checkPayload(text []byte) (size int, err error) {
 		}
 	}
 	return size, nil
+}
+
+// number returns how many bytes PostgreSQL prints for the number that text begins with, and its length in text. PostgreSQL prints no
+// exponent, so 1e300 has 301 bytes. printed is 0 if it cannot store the number.
+func number(text []byte) (printed, length int) {
+	length = len(text) - len(bytes.TrimLeft(text, "+-.0123456789Ee"))
+	digits, negative := bytes.CutPrefix(text[:length], []byte("-"))
+	exponent := 0
+	if e := bytes.IndexAny(digits, "Ee"); e >= 0 {
+		var err error
+		if exponent, err = strconv.Atoi(string(digits[e+1:])); err != nil || exponent > maxExponent || exponent < -maxExponent {
+			return 0, length
+		}
+		digits = digits[:e]
+	}
+	_, after, _ := bytes.Cut(digits, []byte("."))
+	whole, fraction := 1, max(0, len(after)-exponent)
+
+	if significant := bytes.TrimLeft(digits, "0."); len(significant) > 0 {
+		count := len(significant) - bytes.Count(significant, []byte("."))
+		whole = max(1, count-len(after)+exponent)
+	} else {
+		negative = false
+	}
+	if whole > maxWhole || fraction > maxFraction {
+		return 0, length
+	}
+	printed = whole
+	if fraction > 0 {
+		printed += len(".") + fraction
+	}
+	if negative {
+		printed++
+	}
+	return printed, length
 }
 
 // escape returns the length of the escape sequence that text begins with, and how many bytes PostgreSQL prints for it. That is 0 for a

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -56,6 +57,9 @@ func TestRefusedEventDoesNotAbortTheTransaction(t *testing.T) {
 		{withPayload(json.RawMessage(`"\ud800"`)), `the escape sequence \ud800`},
 		{withPayload(json.RawMessage(`"\ud83d\u0041"`)), `the escape sequence \ud83d`},
 		{withPayload(strings.Repeat("x", 1<<20)), "max_payload of the NATS server): store large data elsewhere"},
+		{withPayload(json.RawMessage("1e131072")), "the number 1e131072, and jsonb stores at most 131072 digits"},
+		{withPayload(json.RawMessage("[0.1e-16383]")), "the number 0.1e-16383,"},
+		{withPayload(json.RawMessage("0e9999999999")), "the number 0e9999999999,"},
 		{withHeader("Nats-Rollup", "all"), `the header "Nats-Rollup" is reserved`},
 		{withHeader("Schema-Version", "2"), "set SchemaVersion instead"},
 		{withHeader("a", "\x00"), "the value of header a has a zero byte"},
@@ -71,7 +75,7 @@ func TestRefusedEventDoesNotAbortTheTransaction(t *testing.T) {
 			t.Errorf("%s: the transaction is unusable: %v", c.want, err)
 		}
 	}
-	if n := testkit.Value[int](t, url, "SELECT count(*)::int FROM outbox"); n != 20 {
+	if n := testkit.Value[int](t, url, "SELECT count(*)::int FROM outbox"); n != 23 {
 		t.Errorf("%d rows", n)
 	}
 }
@@ -109,6 +113,9 @@ func TestWriteRefusesExactlyTheEventsThatTheBridgeWouldPark(t *testing.T) {
 		"escapes that fit as jsonb":          withPayload(json.RawMessage(`"` + long(`\u00fc`, 300000) + `"`)),
 		"HTML":                               withPayload(long("<", 900000)),
 		"payload that jsonb makes too large": withPayload(json.RawMessage("[1" + long(",1", 400000) + "]")),
+		"exponents that fit":                 withPayload(slices.Repeat([]float64{1e300}, 3400)),
+		"exponents too large":                withPayload(slices.Repeat([]float64{1e300}, 3500)),
+		"longest numbers":                    withPayload(json.RawMessage("[1e131071, 1e-16383]")),
 		"tombstone":                          withPayload(nil),
 	} {
 		var refused error
@@ -181,8 +188,11 @@ func TestPayloadSizeIsMeasuredAsPostgreSQLPrintsIt(t *testing.T) {
 		return low
 	}
 	overhead := smallestLimit(withPayload(nil))
+	texts := strings.Fields(`1e300 -1.5E+3 1.2345e2 12e-1 5e-324 0.00120e2 0.001e5 100e-2 -0 -0.00 0e9 0e-3 10.01 [1e2,true,"1e9"]`)
 	for range 40 {
-		text := randomJSON(dice, 4)
+		texts = append(texts, randomJSON(dice, 4))
+	}
+	for _, text := range texts {
 		want := testkit.Value[int](t, url, "SELECT octet_length($1::jsonb::text)", text)
 		if got := smallestLimit(withPayload(json.RawMessage(text))) - overhead; got != want {
 			t.Errorf("seed %d: %s has %d bytes as jsonb, and Write counts %d", seed, text, want, got)
