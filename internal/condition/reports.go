@@ -11,6 +11,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/process/natsfault"
+	"github.com/tidegate-cdc/tidegate/internal/process/natsuser"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -50,6 +51,7 @@ var reports = map[string]report{
 	health.ProblemDropped:    {title: "An outbox was dropped, and is still configured", hint: asShown, needsWhy: true},
 	health.ProblemFeatures:   {title: "The feature table of an outbox is missing", hint: asShown, needsWhy: true},
 	health.ProblemStale:      {title: "Events are not published as they were committed", kind: Stale, hint: records.StaleHint},
+	health.ProblemUntried:    {title: "NATS may refuse the first event of an outbox or a table", hint: natsuser.AllowOrTry, needsWhy: true},
 	health.ProblemRecord:     {title: "A record in NATS is damaged", hint: asShown, needsWhy: true},
 	health.ProblemGeometry:   {title: "Events are published without their geometry", hint: asShown, needsWhy: true},
 	health.ProblemCapture:    {title: captureTitle},

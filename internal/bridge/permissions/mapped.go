@@ -12,6 +12,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 	"github.com/tidegate-cdc/tidegate/internal/text/wildcard"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -52,6 +53,7 @@ func mayBeMapped(g publish.Grant, listed []string) bool {
 
 // isMapped reports whether NATS accepts the events of n, although g denies them. A need that has had no event yet counts as mapped together
 // with another one of all that lies within the same listed subject. Otherwise one quiet outbox would keep a publishing bridge unready.
+// That is a guess, which untried names.
 func (o outcomes) isMapped(n need, g publish.Grant, all []need, listed []string) bool {
 	if len(o.Accepted) == 0 || o.Grant != digestOf(g) {
 		return false
@@ -64,15 +66,34 @@ func (o outcomes) isMapped(n need, g publish.Grant, all []need, listed []string)
 	})
 }
 
+// untried returns the needs of all that count as mapped, although no event has shown it. NATS may refuse their first event.
+func (o outcomes) untried(g publish.Grant, all []need, listed []string) (guessed []string) {
+	for _, n := range deniedBy(g, all) {
+		if o.isMapped(n, g, all, listed) && !o.Accepted[n.String()] {
+			guessed = append(guessed, n.String())
+		}
+	}
+	return guessed
+}
+
+// describeUntried says what is wrong with the result of untried, or returns "" if that is empty.
+func describeUntried(guessed []string) string {
+	if len(guessed) == 0 {
+		return ""
+	}
+	return "the NATS user may not publish to " + units.List(guessed) + ", and no event has shown yet that NATS maps that to an allowed subject"
+}
+
 func (n need) isWithin(pattern string) bool {
 	return !slices.ContainsFunc(n, func(own string) bool { return !wildcard.AnyCovers([]string{pattern}, own) })
 }
 
-// Mapped returns the patterns of events that g denies, and that NATS is known to accept because it maps them. It is empty after an error.
-func Mapped(ctx context.Context, conn *publish.Conn, src *source.Source, g publish.Grant) (mapped []string) {
+// Mapped returns the patterns of events that g denies, and that count as mapped by NATS. doubt names those that no event has tried.
+// Both are empty after an error.
+func Mapped(ctx context.Context, conn *publish.Conn, src *source.Source, g publish.Grant) (mapped []string, doubt string) {
 	needs, listed := needsOf(src, conn), listedSubjects(src)
 	if !mayBeMapped(g, listed) || len(deniedBy(g, needs)) == 0 {
-		return nil
+		return nil, ""
 	}
 	known, _, _ := outcomesRecord(src.Config.Source.Name).Read(ctx, conn)
 	for _, n := range deniedBy(g, needs) {
@@ -80,7 +101,7 @@ func Mapped(ctx context.Context, conn *publish.Conn, src *source.Source, g publi
 			mapped = append(mapped, n...)
 		}
 	}
-	return mapped
+	return mapped, describeUntried(known.untried(g, needs, listed))
 }
 
 func deniedBy(g publish.Grant, needs []need) []need {

@@ -26,7 +26,7 @@ const (
 	calmFor = 15 * time.Second
 )
 
-// Watcher owns health.ProblemPermission. It is safe for concurrent use.
+// Watcher owns health.ProblemPermission and health.ProblemUntried. It is safe for concurrent use.
 type Watcher struct {
 	health *health.Health
 	log    *slog.Logger
@@ -120,6 +120,7 @@ func (w *Watcher) judge(grant *publish.Grant, now time.Time) {
 	w.lacking = ""
 	if grant != nil {
 		w.lacking = w.deniedNeed(*grant)
+		w.health.Degrade(health.ProblemUntried, describeUntried(w.trial.untried(*grant, w.needs, w.listed)))
 	}
 
 	// A refused request that is no need may never be made again, for example because someone else has created the stream.

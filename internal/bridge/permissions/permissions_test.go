@@ -158,3 +158,26 @@ func TestOnlyAnAcknowledgedEventProvesAMapping(t *testing.T) {
 		}
 	}
 }
+
+func TestAQuietNeighbourOfAMappedSubjectIsNeverGreen(t *testing.T) {
+	grant := publish.Grant{Allow: []string{"prod.>"}}
+	began := time.Now()
+	h := health.NewHealth(0)
+	h.Prove()
+	w := NewWatcher(h, slog.New(slog.DiscardHandler))
+	w.needs, w.listed = []need{{"events.a.*"}, {"events.b.*"}}, []string{"events.>", "prod.>"}
+	w.beginTrial(grant, began)
+
+	w.Acknowledged("events.a.1", began.Add(time.Second))
+	w.judge(&grant, began)
+	got := h.Readiness()
+	if !got.Ready || len(got.Degraded) != 1 || !strings.Contains(got.Degraded[0].Why, "publish to events.b.*,") {
+		t.Errorf("before its first event: got %+v, want a ready bridge that names events.b.*", got)
+	}
+
+	w.Acknowledged("events.b.1", began.Add(time.Second))
+	w.judge(&grant, began)
+	if got := h.Readiness(); !got.Ready || len(got.Degraded) != 0 {
+		t.Errorf("after its first event: got %+v, want no problem", got)
+	}
+}

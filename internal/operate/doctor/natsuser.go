@@ -68,11 +68,17 @@ func checkPermissions(ctx context.Context, f *Facts) []Finding {
 		return one(couldNotCheck("which permissions the bridge needs", err))
 	}
 	if f.grants != nil {
+		var mapped []string
+		var doubt string
 		if f.source != nil {
-			mapped := permissions.Mapped(ctx, f.nats, f.source, f.grants.Publish)
-			need.Publish = slices.DeleteFunc(need.Publish, func(s grants.Subject) bool { return wildcard.AnyCovers(mapped, s.Name) })
+			mapped, doubt = permissions.Mapped(ctx, f.nats, f.source, f.grants.Publish)
 		}
-		return one(compareGrants(f.config, f.jwt, f.grants, need))
+		need.Publish = slices.DeleteFunc(need.Publish, func(s grants.Subject) bool { return wildcard.AnyCovers(mapped, s.Name) })
+		compared := compareGrants(f.config, f.jwt, f.grants, need)
+		if compared.Level == OK && doubt != "" {
+			return one(found(Warn, doubt, step(Do, "%s", natsuser.AllowOrTry)))
+		}
+		return one(compared)
 	}
 
 	for _, refused := range f.refusals.all() {

@@ -33,8 +33,9 @@ const (
 	ProblemDropped    = "dropped"  // an outbox that a slot has published was dropped
 	ProblemFeatures   = "features" // the table of an outbox's features was dropped or, with a slot, renamed
 	ProblemForeign    = "foreign"
-	ProblemMark       = "mark"  // the mark of a polled outbox is a new column, without the marks or the privilege of the former one
-	ProblemStale      = "stale" // a row was updated by the transaction that inserted it, which a slot does not see
+	ProblemMark       = "mark"    // the mark of a polled outbox is a new column, without the marks or the privilege of the former one
+	ProblemStale      = "stale"   // a row was updated by the transaction that inserted it, which a slot does not see
+	ProblemUntried    = "untried" // the permissions deny a subject that NATS may map like its neighbours, and that has had no event yet
 	ProblemRecord     = "record"
 	ProblemGeometry   = "geometry"
 	ProblemCapture    = "capture"

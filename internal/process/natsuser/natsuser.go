@@ -27,6 +27,9 @@ const (
 	// BridgeIsRefused is for a permission that only the bridge's user may get.
 	BridgeIsRefused = NeedsBridge + ". If that user lacks the permission, " + GrantToBridge
 
+	// AllowOrTry is for a denied subject that NATS may map to an allowed one.
+	AllowOrTry = "if NATS maps that subject, its first event ends this warning. Otherwise " + GrantToBridge
+
 	// GrantToBridge says how the bridge's user gets a permission.
 	GrantToBridge = "grant it to the bridge's user alone; tidegate init --nats prints all permissions that it needs. " +
 		"For a user with a JWT, add --format nsc, run that script, give the bridge the new .creds file, and run nsc push"
