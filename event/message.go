@@ -26,6 +26,9 @@ func (m *Message) SetID(id string) {
 	}
 }
 
+// MaxHeaderBlock is the maximum size of all headers of a message in NATS, in bytes.
+const MaxHeaderBlock = 65535
+
 // The headers that the bridge writes.
 const (
 	HeaderMsgID         = "Nats-Msg-Id"

@@ -9,7 +9,6 @@ const (
 	// maxStored is the largest message that NATS can store. Its file store refuses a record above 32 MiB, whatever max_payload is, with
 	// the error code of a full stream. A record also has the subject, and in the log of a cluster up to 256 KiB of earlier messages.
 	maxStored      = 32<<20 - 512<<10
-	maxHeaderBlock = 65535
 	maxControlLine = 4096
 	// controlLineRest is the most bytes that a control line has besides subject and reply: verb, spaces, two sizes, line end.
 	controlLineRest = len("HPUB ") + 3 + len("65535") + len("67108864") + 2
@@ -28,8 +27,8 @@ func (s *Stream) Check(m *event.Message, maxPayload int) error {
 	longest := maxControlLine - controlLineRest - s.replyLen
 	readable := maxPayload - directHeaders - len(s.Name) - len(m.Subject)
 	switch {
-	case head > maxHeaderBlock:
-		return &LimitError{What: "the header block", Size: head, Limit: maxHeaderBlock}
+	case head > event.MaxHeaderBlock:
+		return &LimitError{What: "the header block", Size: head, Limit: event.MaxHeaderBlock}
 	case maxPayload >= maxStored && size > maxStored:
 		return &LimitError{What: pinned.WholeMessage, Size: size, Limit: maxStored, Of: "the most that NATS can store, whatever its max_payload"}
 	case maxPayload > 0 && size > maxPayload:

@@ -79,7 +79,7 @@ func TestServerAcceptsTheLargestMessagesThatCheckAccepts(t *testing.T) {
 	subject := rowFor(s, "a", 1)
 	subject.Msg.Subject = "x." + strings.Repeat("s", maxControlLine-controlLineRest-s.replyLen-2)
 	headers := rowFor(s, "b", 2)
-	addHeader(headers, maxHeaderBlock)
+	addHeader(headers, event.MaxHeaderBlock)
 	body := rowFor(s, "c", 3)
 	body.Msg.Body = make([]byte, c.MaxPayload()-headerSize(body))
 	for _, r := range []*Row{subject, headers, body} {

@@ -11,7 +11,7 @@ import (
 
 // maxFeatureValue is the length in bytes of the longest routing key or schema version. As JSON, a text can be six times as long. The other
 // values of the row are also in headers, which have the same limit.
-const maxFeatureValue = maxHeaderBlock
+const maxFeatureValue = event.MaxHeaderBlock
 
 // checkFeatureValues returns an error if a value that only the body of a feature holds is too long.
 func (r *Route) checkFeatureValues(ev *event.Event) error {

@@ -12,9 +12,6 @@ import (
 
 const headerTracestate = "tracestate"
 
-// maxHeaderBlock is the maximum size of a header block in NATS, in bytes.
-const maxHeaderBlock = 65535
-
 // field is a header whose name and value may be parts of Route.text.
 type field struct {
 	// If name is "", the name is Route.text[nameFrom:nameTo].
@@ -133,7 +130,7 @@ func (r *Route) add(name string, start int) {
 
 // omit adds a header without its value if that is longer than a header block, and reports whether it has. Encoding can triple the size.
 func (r *Route) omit(name string, value []byte) bool {
-	if len(value) <= maxHeaderBlock {
+	if len(value) <= event.MaxHeaderBlock {
 		return false
 	}
 	r.fields = append(r.fields, field{name: name, omitted: len(value)})
@@ -146,12 +143,12 @@ func (r *Route) checkHeaderBlock(ev *event.Event) error {
 	for i := range r.fields {
 		size += r.fields[i].size()
 	}
-	if size <= maxHeaderBlock {
+	if size <= event.MaxHeaderBlock {
 		return nil
 	}
 	longest := slices.MaxFunc(r.fields, func(a, b field) int { return a.size() - b.size() })
 	name := longest.name + string(r.text[longest.nameFrom:longest.nameTo])
-	return r.poison(ev, "", fmt.Sprintf("its headers have at least %d bytes, and the longest is %.100s: at most %d are allowed", size, name, maxHeaderBlock))
+	return r.poison(ev, "", fmt.Sprintf("its headers have at least %d bytes, and the longest is %.100s: at most %d are allowed", size, name, event.MaxHeaderBlock))
 }
 
 func (r *Route) addValue(name string, value []byte) {

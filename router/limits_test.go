@@ -26,7 +26,7 @@ func TestLongValuesAreRefusedBeforeTheyAreEncoded(t *testing.T) {
 		ev := order()
 		set(ev)
 		poison, _ := errors.AsType[*event.PoisonError](r.Fill(new(event.Message), ev, nil))
-		if poison == nil || !strings.Contains(poison.Reason, want) || len(poison.Error()) > 500 || cap(r.text) > maxHeaderBlock {
+		if poison == nil || !strings.Contains(poison.Reason, want) || len(poison.Error()) > 500 || cap(r.text) > event.MaxHeaderBlock {
 			t.Errorf("%s: %d bytes were encoded, and the error is %.500v", want, cap(r.text), poison)
 		}
 	}
@@ -38,7 +38,7 @@ func TestHeadersMayFillTheirBlock(t *testing.T) {
 	for _, h := range fill(t, r, ev, nil).Headers {
 		size += len(h.Name + ": " + h.Value + "\r\n")
 	}
-	ev.EventType = append(ev.EventType, strings.Repeat("a", maxHeaderBlock-size)...)
+	ev.EventType = append(ev.EventType, strings.Repeat("a", event.MaxHeaderBlock-size)...)
 	fill(t, r, ev, nil)
 
 	ev.EventType = append(ev.EventType, 'a')

@@ -25,8 +25,8 @@ func (r *Route) rowHeaders(ev *event.Event) error {
 	if len(rest) == 0 || string(bytes.TrimRight(rest, " \t\r\n")) == "null" {
 		return nil
 	}
-	if len(rest) > maxHeaderBlock {
-		return r.badHeaders(ev, "longer than %d bytes", maxHeaderBlock)
+	if len(rest) > event.MaxHeaderBlock {
+		return r.badHeaders(ev, "longer than %d bytes", event.MaxHeaderBlock)
 	}
 	// PHP encodes an empty map as an empty array.
 	if rest[0] == '[' && event.IsJSON(rest) && skipSpace(rest[1:])[0] == ']' {

@@ -92,7 +92,7 @@ func (r *Route) appendSubject(dst []byte, ev *event.Event) []byte {
 			}
 			dst = r.appendBounded(dst, e, value)
 		case keyColumn:
-			dst = r.appendBounded(dst, &element{}, e.value)
+			dst = r.appendBounded(dst, e, e.value)
 		case h3Cells:
 			dst = geometry.AppendCellTokens(dst, r.cell, r.config.H3Resolution)
 		case partition:
