@@ -85,7 +85,8 @@ func (h history) extend(c *Consumer, stream *jetstream.StreamInfo, at time.Time,
 	if c.durable != nil {
 		created = c.durable.Created
 	}
-	if c.durable == nil && !h.Created.IsZero() && created.After(h.Created) && samestream.Of(stream).Continues(h.Look.Last, h.Look.Stored) {
+	streamLooksNew := c.durable == nil && !h.Created.IsZero() && created.After(h.Created)
+	if streamLooksNew && samestream.Of(stream).Continues(h.Look.Last, h.Look.Stored) {
 		h.Created = created
 	}
 	if created.Sub(h.Created).Abs() > time.Second { // the servers of a cluster may differ a little

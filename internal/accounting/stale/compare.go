@@ -123,7 +123,8 @@ type definition struct {
 // later, which shows as a change since the look before.
 func (d definition) mayBeNewer(r *row, before definition) bool {
 	hasLaterID := d.xid != 0 && int32(d.xid-r.tx.xid) >= 0 //nolint:gosec // transaction ids wrap around
-	return hasLaterID || d.binding == before.binding && d.xid != before.xid
+	isRewritten := d.binding == before.binding && d.xid != before.xid
+	return hasLaterID || isRewritten
 }
 
 // read returns the committed versions of rows that have the same binding. They are nil if the table cannot be read.

@@ -257,7 +257,8 @@ func (s *sender) park(r *row, now time.Time) {
 	entry.Aggregate = parking.AggregateOf(r.Pub.Aggregate)
 	entry.Hash = r.aggregate
 	entry.RowIdentity = r.rowIdentity
-	if r.Event.Late == event.LateRepair || s.batch.sql.Paged && (!r.hasAggregate() || r.Event.Late != "") {
+	holdsUpNothing := !r.hasAggregate() || r.Event.Late != ""
+	if r.Event.Late == event.LateRepair || (s.batch.sql.Paged && holdsUpNothing) {
 		// Later rows of its aggregate may be published first, so a retry must mark it as late.
 		entry.Late = event.LateRepair
 	}

@@ -124,7 +124,8 @@ func (a *Acceptance) compareCheckpoint(cp *publish.Checkpoint, srv *history.Serv
 	switch relation := history.Relate(cp, srv); {
 	case !relation.OfSlot():
 		onThisServer := cp.Identity.SystemID == srv.Identity.SystemID
-		a.State.Recreated = onThisServer && relation == history.OtherDatabase && cp.Identity.Database == srv.Identity.Database && a.State.SlotLeftIn == ""
+		nameWasReused := relation == history.OtherDatabase && cp.Identity.Database == srv.Identity.Database
+		a.State.Recreated = onThisServer && nameWasReused && a.State.SlotLeftIn == ""
 		former := ""
 		if onThisServer && cp.Identity.Slot != srv.Identity.Slot {
 			former = ". Otherwise drop the former slot " + cp.Identity.Slot + " after the recovery, if it still exists, because it retains WAL"

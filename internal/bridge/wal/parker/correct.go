@@ -48,7 +48,7 @@ func (p *parkedRow) needsCorrection(r *inflight.Row) bool {
 // same checks. The error is one of NATS. correct runs outside the loop.
 func (f fetcher) correct(ctx context.Context, reader *bucket.Reader, item *fetched) error {
 	hasNoValues := item.kept.Content.Columns == nil
-	isDue := item.fault != nil || hasNoValues && item.commanded
+	isDue := item.fault != nil || (hasNoValues && item.commanded)
 	if !isDue || item.row == nil || item.row.Outbox.Changes != nil {
 		return nil
 	}
