@@ -22,7 +22,7 @@ import (
 //
 // If a connection ends without a reason, the rows of its statement become suspects, and are asked for alone. A suspect is blamed only if its
 // own statement ends the next connection in that way too, and the server has gone through a recovery since. A restart, the crash of
-// another backend and a fault of the network blame no row.
+// another backend and a fault of the network blame no row. Nor does a server that does not show its recoveries.
 type Crashes struct {
 	mu       sync.Mutex
 	seed     maphash.Seed
@@ -85,7 +85,7 @@ func (c *Crashes) index(rows []*Row) int {
 }
 
 // change edits what is known about a row's feature, and returns the result. If edit returns false, the feature is no suspect any more.
-func (c *Crashes) change(r *Row, edit func(*suspect) bool) (_ suspect, remains bool) {
+func (c *Crashes) change(r *Row, edit func(*suspect) bool) (suspect, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.suspects) >= mostSuspects {
@@ -93,7 +93,8 @@ func (c *Crashes) change(r *Row, edit func(*suspect) bool) (_ suspect, remains b
 	}
 	key := c.key(r)
 	s := c.suspects[key]
-	if remains = edit(&s); remains {
+	remains := edit(&s)
+	if remains {
 		c.suspects[key] = s
 	} else {
 		delete(c.suspects, key)
@@ -102,29 +103,54 @@ func (c *Crashes) change(r *Row, edit func(*suspect) bool) (_ suspect, remains b
 }
 
 // answerWarily is answer and complete, but stops before a suspect, and asks for one alone. It records if the connection ends without a reason.
-func (s *session) answerWarily(ctx context.Context, rows []*Row, room int) (n int, err error) {
+func (s *session) answerWarily(ctx context.Context, rows []*Row, room int) (int, error) {
 	first := s.firstSuspect(rows)
-	alone := first == 0
-	if rows = rows[:max(first, 1)]; alone {
-		n, err = 1, s.answerSuspect(ctx, rows[0])
-	} else {
-		n, err = s.answer(ctx, rows, room)
+	if first == 0 {
+		return 1, s.answerAlone(ctx, rows[0])
 	}
+
+	rows = rows[:first]
+	n, err := s.answer(ctx, rows, room)
 	if err == nil {
 		err = s.complete(ctx, rows[:n])
 	}
-
-	if err != nil && s.endedWithoutReason(err) {
+	if s.endedWithoutReason(err) {
 		for _, r := range rows {
-			s.crashes.change(r, func(x *suspect) bool {
-				x.lostAt, x.lostIn, x.unjudged, x.alone = time.Now(), s.epoch, true, alone
-				return true
-			})
+			s.noteLoss(r, false)
 		}
-	} else if err == nil && alone && s.sees(rows[0]) {
-		s.crashes.change(rows[0], func(x *suspect) bool { return x.crashes > 0 })
 	}
 	return n, err
+}
+
+// answerAlone is answerWarily for a suspect. An answer clears it, unless it has been blamed.
+func (s *session) answerAlone(ctx context.Context, r *Row) error {
+	s.asked = r.Table
+	if err := s.takeSnapshot(ctx); err != nil { // a connection that is dead already says nothing about the row
+		return err
+	}
+	err := s.answerSuspect(ctx, r)
+	if err == nil {
+		err = s.complete(ctx, []*Row{r})
+	}
+
+	switch {
+	case s.endedWithoutReason(err):
+		s.noteLoss(r, true)
+	case err == nil && s.sees(r):
+		s.crashes.change(r, func(x *suspect) bool { return x.crashes > 0 })
+	}
+	return err
+}
+
+// noteLoss records that the connection was lost over a row, for a later session to judge.
+func (s *session) noteLoss(r *Row, alone bool) {
+	s.crashes.change(r, func(x *suspect) bool {
+		x.lostAt = time.Now()
+		x.lostIn = s.epoch
+		x.unjudged = true
+		x.alone = alone
+		return true
+	})
 }
 
 // firstSuspect returns the index of the first row that stays a suspect when it is judged, or the number of rows.
@@ -134,7 +160,8 @@ func (s *session) firstSuspect(rows []*Row) int {
 		if next < 0 {
 			return len(rows)
 		}
-		if i += next; s.judge(rows[i]) {
+		i += next
+		if s.judge(rows[i]) {
 			return i
 		}
 	}
@@ -148,8 +175,9 @@ func (s *session) judge(r *Row) bool {
 			return true
 		}
 		x.unjudged = false
-		recovered := s.epoch != x.lostIn || s.epoch == ""
-		if blamed = recovered && x.alone; blamed {
+		recovered := s.hasRecoveredSince(x.lostIn)
+		blamed = recovered && x.alone
+		if blamed {
 			x.crashes++
 		}
 		return recovered || x.crashes > 0
@@ -161,14 +189,17 @@ func (s *session) judge(r *Row) bool {
 	return remains
 }
 
-// answerSuspect fills a row without a statement that is known to crash the server.
+// hasRecoveredSince reports whether the server is known to have left an epoch.
+func (s *session) hasRecoveredSince(epoch string) bool {
+	known := epoch != "" && s.epoch != ""
+	return known && s.epoch != epoch
+}
+
+// answerSuspect fills a row without a statement that is known to crash the server. The snapshot must be new.
 func (s *session) answerSuspect(ctx context.Context, r *Row) error {
-	s.asked = r.Table
-	if err := s.takeSnapshot(ctx); err != nil {
-		return err
-	}
 	known, _ := s.crashes.change(r, func(*suspect) bool { return true })
-	if unread := known.crashes > 1 && time.Since(known.lostAt) < unreadFor; unread || !s.sees(r) { // complete has an invisible row asked again
+	unread := known.crashes > 1 && time.Since(known.lostAt) < unreadFor
+	if unread || !s.sees(r) { // complete has an invisible row asked again
 		giveUpRow(r, geometry.StatusUnsupported, errCrashed)
 		return nil
 	}
@@ -209,7 +240,8 @@ func (s *session) readShape(ctx context.Context, r *Row) (string, error) {
 		digest = append(digest, result.Values()[0]...)
 	}
 	if _, err := result.Close(); err != nil {
-		if err = classifyResult("look up "+r.Table.Table, result, err); !isValueError(err) {
+		err = classifyResult("look up "+r.Table.Table, result, err)
+		if !isValueError(err) {
 			return "", err
 		}
 	}
@@ -219,9 +251,16 @@ func (s *session) readShape(ctx context.Context, r *Row) (string, error) {
 // endedWithoutReason reports whether the connection has ended as that of a crashed backend does. The server tells its other clients why
 // their connections end, with an error or a warning of class 57. A pooler reports a lost connection with class 08.
 func (s *session) endedWithoutReason(err error) bool {
-	endedByUs := errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) ||
-		errors.Is(err, errSilent) || errors.Is(err, pgsession.ErrUnanswered)
-	return s.conn.IsClosed() && !endedByUs && !s.warned && !isIntervention(pgerr.Code(err))
+	if err == nil || isEndedByUs(err) {
+		return false
+	}
+	explained := s.warned || isIntervention(pgerr.Code(err))
+	return s.conn.IsClosed() && !explained
+}
+
+func isEndedByUs(err error) bool {
+	causes := []error{context.Canceled, context.DeadlineExceeded, errSilent, pgsession.ErrUnanswered}
+	return slices.ContainsFunc(causes, func(cause error) bool { return errors.Is(err, cause) })
 }
 
 func isIntervention(code string) bool { return strings.HasPrefix(code, "57") }
@@ -229,7 +268,8 @@ func isIntervention(code string) bool { return strings.HasPrefix(code, "57") }
 // readEpoch sets s.epoch. PostgreSQL resets its statistics in the recovery after a crash, but not at an orderly restart.
 func (s *session) readEpoch(ctx context.Context) error {
 	epoch, err := s.queryText(ctx, "SELECT pg_catalog.pg_stat_get_bgwriter_stat_reset_time()::text")
-	if s.epoch = epoch; s.conn.IsClosed() {
+	s.epoch = epoch
+	if s.conn.IsClosed() {
 		return err
 	}
 	return nil // a server that does not tell can still answer look-ups

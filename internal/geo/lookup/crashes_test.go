@@ -1,7 +1,11 @@
 package lookup_test
 
 import (
+	"bytes"
+	"fmt"
+	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/tidegate-cdc/tidegate/internal/geo/lookup"
@@ -89,5 +93,59 @@ func TestRestartsDuringALookUpCostNoGeometry(t *testing.T) {
 	testkit.Exec(t, f.url, "INSERT INTO gate VALUES (true)")
 	if err := <-done; err != nil || row.Feature.Status != geometry.StatusOK {
 		t.Errorf("status %q, %v", row.Feature.Status, err)
+	}
+}
+
+// The host dies twice without a word. The second time, the connection is idle, so the suspect's statement is never sent.
+func TestAConnectionThatWasDeadAlreadyBlamesNoSuspect(t *testing.T) {
+	t.Parallel()
+	pg := testkit.Postgres(t)
+	f := newFixtureOn(t, pg, "id int PRIMARY KEY, version int DEFAULT 1, geom geometry")
+	proxy, through := testkit.ProxyURL(t, f.url)
+	f.lookup = open(t, through)
+	projected := func(x int) *lookup.Row {
+		r := f.row(strconv.Itoa(x), "1")
+		r.Given = true
+		r.Geometry = []byte(testkit.Value[string](t, f.url, fmt.Sprintf("SELECT ST_Point(%d, 1, 3857)::text", x)))
+		return r
+	}
+	f.batch(projected(0))
+
+	rows := []*lookup.Row{projected(1), projected(2)}
+	for i := range rows {
+		proxy.Cut()
+		pg.Restart(t, pgcluster.Immediate)
+		if n, err := f.lookup.Next(t.Context(), rows[i:], 1<<20); n != 1 || err != nil {
+			t.Fatalf("got %d rows and %v, want one suspect", n, err)
+		}
+		if status := rows[i].Feature.Status; status != geometry.StatusOK {
+			t.Errorf("row %d is %s", i, status)
+		}
+	}
+}
+
+func TestDroppedConnectionsCostNoGeometry(t *testing.T) {
+	t.Parallel()
+	for name, hidesCrashes := range map[string]bool{"known epoch": false, "unknown epoch": true} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f := newFixture(t, "id int PRIMARY KEY, version int DEFAULT 1, geom geometry")
+			if hidesCrashes {
+				f.exec("ALTER FUNCTION pg_stat_get_bgwriter_stat_reset_time() RENAME TO hidden")
+			}
+			f.exec(`INSERT INTO features VALUES (1, 1, 'SRID=4326;POINT(1 1)')`)
+			proxy, through := testkit.ProxyURL(t, f.url)
+			var sent atomic.Int32
+			proxy.BeforeSending(func(data []byte) {
+				if bytes.Contains(data, []byte("ST_IsValid(")) && sent.Add(1) <= 4 {
+					proxy.Cut()
+				}
+			})
+			f.lookup = open(t, through)
+			f.wantStatuses([]*lookup.Row{f.row("1", "1")}, geometry.StatusOK)
+			if n := sent.Load(); n < 5 {
+				t.Errorf("the statement was sent %d times, want 5", n)
+			}
+		})
 	}
 }
