@@ -74,6 +74,8 @@ func (q *ChunkQuery) readRows(ctx context.Context, conn *pgx.Conn, c *Chunk, sca
 		if row.wanted {
 			c.Rows = append(c.Rows, row.values)
 			size += max(changes.Memory(row.values), row.size)
+		} else {
+			size += q.keyBytes(row.values)
 		}
 		c.Scanned++
 		if size > q.Bytes {
@@ -101,7 +103,7 @@ func (c *Chunk) leaveOut(q *ChunkQuery, row scanned) {
 	}
 }
 
-// query returns the scanned rows until those with values exceed q.Bytes.
+// query returns the scanned rows until they exceed q.Bytes. Of a row without its values, the key counts.
 // The row that exceeds it is included. Later ones are received and dropped.
 func (q *ChunkQuery) query(ctx context.Context, conn *pgx.Conn, scan string, limit sizeLimit) (rows []scanned, err error) {
 	size := 0
@@ -114,13 +116,24 @@ func (q *ChunkQuery) query(ctx context.Context, conn *pgx.Conn, scan string, lim
 		r.omitted = r.wanted && row[1].Data != nil
 		if r.omitted {
 			r.size, err = strconv.Atoi(string(row[1].Data))
-		} else if r.wanted {
+		}
+		if r.wanted && !r.omitted {
 			size += changes.Memory(r.values)
+		} else {
+			size += q.keyBytes(r.values)
 		}
 		rows = append(rows, r)
 		return err
 	})
 	return rows, err
+}
+
+// keyBytes returns the length of a row's key. An index takes a key of hundreds of kilobytes, if it can be compressed.
+func (q *ChunkQuery) keyBytes(row decoder.Tuple) (n int) {
+	for _, i := range q.Shape.Key {
+		n += len(row[i].Data)
+	}
+	return n
 }
 
 // clone copies a row, and all of its values into one allocation.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"runtime"
 	"strings"
 	"testing"
 
@@ -97,6 +98,22 @@ func TestChunkHasValuesAsTheSlotSendsThem(t *testing.T) {
 			if v := c.Rows[0][1]; v.Kind == decoder.ValueNull != (want == "NULL") || v.Kind != decoder.ValueNull && string(v.Data) != want {
 				t.Errorf("%s: got %q, want %q", value, v.Data, want)
 			}
+		}
+	}
+}
+
+// A key is sent also if the values of its row are not. An index takes very long keys, if they can be compressed.
+func TestLongKeysFillAChunk(t *testing.T) {
+	url := testkit.SharedPostgres(t).Database(t)
+	testkit.Exec(t, url, `CREATE EXTENSION IF NOT EXISTS postgis; CREATE TABLE c (k text PRIMARY KEY, v text, g geometry); ALTER TABLE c REPLICA IDENTITY FULL;
+		INSERT INTO c SELECT i || repeat(' ', 100000), repeat('v', 20000), 'SRID=4326;POINT(1 2)' FROM generate_series(101, 400) i`)
+	for _, box := range [][]float64{nil, {5, 5, 6, 6}} {
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		c, _ := readCounted(t, url, catalog.ChunkQuery{Rows: 512, Bytes: 250_000, Box: box})
+		runtime.ReadMemStats(&after)
+		if taken := after.TotalAlloc - before.TotalAlloc; c.Scanned != 3 || !c.More || c.Last[0][:3] != "103" || taken > 20<<20 {
+			t.Errorf("box %v: %d rows up to %.3s have taken %d bytes, want 3 rows and far less than all keys", box, c.Scanned, c.Last[0], taken)
 		}
 	}
 }
