@@ -56,6 +56,19 @@ func (e *Event) check(size, limit int) error {
 	return nil
 }
 
+// checkColumn returns an error if the headers, as PostgreSQL prints their column, are longer than the bridge reads.
+func checkColumn(headers map[string]string) error {
+	text, err := json.Marshal(headers)
+	if err != nil {
+		return fmt.Errorf("convert the headers to JSON: %w", err)
+	}
+	size, err := checkPayload(text)
+	if size > maxHeaders {
+		return fmt.Errorf("the headers have %d bytes as JSON, the limit is %d: move data to the payload", size, maxHeaders)
+	}
+	return err
+}
+
 // checkText returns why a text that identifies or names something cannot be used.
 func checkText(s string) error {
 	if s == "" {

@@ -102,6 +102,8 @@ func TestWriteRefusesExactlyTheEventsThatTheBridgeWouldPark(t *testing.T) {
 		"headers too large":                  withHeader("a", long("x", 65530)),
 		"encoded headers that fit":           withHeader("a", long("%", 21300)),
 		"encoded headers too large":          withHeader("a", long("\n", 22000)),
+		"quotes that fit in the column":      withHeader("a", long(`"`, 32700)),
+		"quotes too long for the column":     withHeader("a", long(`"`, 32800)),
 		"subject that fits":                  orderPaid(func(e *outbox.Event) { e.AggregateID = long("x", 3827) }),
 		"subject too long":                   orderPaid(func(e *outbox.Event) { e.AggregateID = long("x", 3828) }),
 		"encoded subject that fits":          orderPaid(func(e *outbox.Event) { e.AggregateID = long(".", 1275) }),

@@ -120,7 +120,10 @@ func (e *Event) row(o Outbox) (row, error) {
 	if e.Payload != nil {
 		r.Payload = &text
 	}
-	return r, e.check(size, cmp.Or(o.MaxPayload, 1<<20))
+	if err := e.check(size, cmp.Or(o.MaxPayload, 1<<20)); err != nil {
+		return r, err
+	}
+	return r, checkColumn(r.Headers)
 }
 
 // encode returns the payload as insert reads it for o, and the size of the message's body. It may add the content type to headers.
