@@ -86,6 +86,9 @@ func (f *Fingerprint) isOf(i *streamInfo) bool {
 	if f.Created.Equal(i.created) {
 		return true
 	}
+	if f.Created.Sub(i.created) > createdSlack { // an older stream belongs to another NATS
+		return false
+	}
 	now := samestream.Stream{Created: i.created, FirstAt: i.state.FirstAt, LastAt: i.state.LastAt, Last: i.state.Last}
 	reached := max(f.Seq, max(f.First, 1)-1)
 	return !f.Created.IsZero() && now.Continues(reached, retry.Later(f.StoredAt, f.LastAt))
@@ -139,6 +142,8 @@ func (f *Fingerprint) provesIntact(i *streamInfo, m Mark) bool {
 }
 
 const (
+	// createdSlack is how much the creation times of a stream may differ between the servers of a cluster.
+	createdSlack = time.Second
 	// ageSlack is how much earlier than its maximum age a message may have been removed.
 	ageSlack = 2 * time.Second
 	// clockSlack replaces ageSlack if the server does not send its time, and the local clock is used.

@@ -44,7 +44,7 @@ func (c *Conn) BehindLeaf() bool {
 }
 
 // MaxEntry returns the size up to which an entry of ParkedBucket can be read by any client, also behind a leaf node.
-func (c *Conn) MaxEntry() int { return c.MaxPayload() / 10 * 7 }
+func (c *Conn) MaxEntry() int { return c.maxInFiles() / 10 * 7 }
 
 // mayOverflow returns the stream's state if the leader's answer to q may be too large for a leaf node, and otherwise nil. A stream's
 // max_msg_size proves nothing: it may hold messages from before that was lowered. If all of ParkedBucket is within MaxEntry, it notes that

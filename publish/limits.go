@@ -6,7 +6,7 @@ import (
 )
 
 const (
-	// maxStored is the largest message that NATS can store. Its file store refuses a record above 32 MiB, whatever max_payload is, with
+	// maxStored is the largest message that NATS can store in files. Its file store refuses a record above 32 MiB, whatever max_payload is, with
 	// the error code of a full stream. A record also has the subject, and in the log of a cluster up to 256 KiB of earlier messages.
 	maxStored      = 32<<20 - 512<<10
 	maxControlLine = 4096
@@ -29,7 +29,7 @@ func (s *Stream) Check(m *event.Message, maxPayload int) error {
 	switch {
 	case head > event.MaxHeaderBlock:
 		return &LimitError{What: "the header block", Size: head, Limit: event.MaxHeaderBlock}
-	case maxPayload >= maxStored && size > maxStored:
+	case !s.inMemory && maxPayload >= maxStored && size > maxStored:
 		return &LimitError{What: pinned.WholeMessage, Size: size, Limit: maxStored, Of: "the most that NATS can store, whatever its max_payload"}
 	case maxPayload > 0 && size > maxPayload:
 		return &LimitError{What: pinned.WholeMessage, Size: size, Limit: maxPayload, Of: "max_payload of the NATS server"}

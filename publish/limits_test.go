@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/nats-io/nats.go/jetstream"
+
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/internal/text/wildcard"
@@ -157,4 +159,32 @@ func TestTheLargestMessageIsOneThatTheFileStoreHolds(t *testing.T) {
 		t.Fatal(err)
 	}
 	put(t, c, r)
+}
+
+func TestOnlyAStreamInMemoryTakesMoreThanTheFileStoreHolds(t *testing.T) {
+	c := connectWith(t, Config{URL: testkit.NATS(t, testkit.NATSMaxPayload(64<<20)).URL()}, Hooks{})
+	entry := c.MaxEntry()
+	inMemory, err := c.EnsureStream(testContext(t), StreamConfig{Name: "S", Create: true, Storage: jetstream.MemoryStorage}, []string{"x.*"}, false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := rowFor(inMemory, "a", 1)
+	r.Msg.Subject = "x.a"
+	r.Msg.Body = make([]byte, 33<<20)
+	if err := inMemory.Check(&r.Msg, c.MaxPayload()); err != nil {
+		t.Fatal(err)
+	}
+	put(t, c, r)
+
+	inFiles, err := c.EnsureStream(testContext(t), StreamConfig{Name: "F", Create: true}, []string{"y.*"}, false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.Msg.Subject = "y.a"
+	if err := inFiles.Check(&r.Msg, c.MaxPayload()); err == nil {
+		t.Error("a stream in files takes the message too")
+	}
+	if got := c.MaxEntry(); got != entry {
+		t.Errorf("an entry of the bucket may have %d bytes, want %d", got, entry)
+	}
 }

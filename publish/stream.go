@@ -53,6 +53,7 @@ type Stream struct {
 	// transformed is set if the stream stores messages under other subjects than those to which they are published.
 	transformed bool
 	behindLeaf  bool
+	inMemory    bool
 	// bucket is set for the bucket of parked rows. There each message id is used once, and identifies its message alone.
 	bucket bool
 
@@ -162,6 +163,10 @@ func (s *Stream) take(c *jetstream.StreamConfig) {
 	suitsBatches := c.AllowAtomicPublish && !s.removes() && c.RePublish == nil
 	s.AtomicBatches = suitsBatches && !s.conn.OlderThan(BatchesSince())
 	s.behindLeaf = s.conn.BehindLeaf()
+	s.inMemory = c.Storage == jetstream.MemoryStorage
+	if s.inMemory {
+		s.conn.hasMemoryStream.Store(true)
+	}
 	s.transformed = c.SubjectTransform != nil
 	s.settings = settingsOf(c)
 	s.interest = interestOf(c)

@@ -408,3 +408,25 @@ func TestTheEndOfALimitForEachSubjectIsRemembered(t *testing.T) {
 		m = Mark{Seq: put(t, conn, r), MsgID: r.Msg.ID}
 	}
 }
+
+// The times of a fingerprint are moved forward, as if it were of a younger stream. No message is left that could be compared.
+func TestAnOlderStreamOfAnotherNATSIsALoss(t *testing.T) {
+	conn, older, _ := verifiedStream(t, jetstream.StreamConfig{Retention: jetstream.WorkQueuePolicy})
+	stream, err := conn.JetStream().Stream(testContext(t), "S")
+	if err == nil {
+		err = stream.Purge(testContext(t)) // as consumers would
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	for later, lost := range map[time.Duration]bool{time.Hour: true, time.Millisecond: false} { // the servers of a cluster may differ a little
+		f := older.Fingerprint()
+		f.Created = f.Created.Add(later)
+		f.StoredAt = f.StoredAt.Add(later)
+		f.LastAt = f.LastAt.Add(later)
+		err := older.Stream().NewVerifier(f).Check(testContext(t), Mark{Seq: f.Seq, MsgID: f.MsgID})
+		if IsLoss(err) != lost || (err != nil && !lost) {
+			t.Errorf("our stream was created %s later: got %v, want a loss: %t", later, err, lost)
+		}
+	}
+}
