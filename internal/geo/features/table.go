@@ -4,6 +4,7 @@
 package features
 
 import (
+	"bytes"
 	"fmt"
 	"slices"
 
@@ -62,11 +63,17 @@ func (c Columns) valuesOf(row decoder.Tuple) ([]byte, bool) {
 	if c.propertiesAt == nil {
 		return nil, true
 	}
-	values := append(slices.Clip(c.types), '(')
+	size := len(c.types) + len("(")
 	for _, at := range c.propertiesAt {
-		if row[at].Kind == decoder.ValueUnchanged || stray.In(row[at].Data) {
+		text := row[at].Data
+		if row[at].Kind == decoder.ValueUnchanged || stray.In(text) {
 			return nil, false
 		}
+		size += len(text) + bytes.Count(text, []byte(`"`)) + bytes.Count(text, []byte(`\`)) + len(`"",`)
+	}
+
+	values := append(append(make([]byte, 0, size), c.types...), '(')
+	for _, at := range c.propertiesAt {
 		if row[at].Kind != decoder.ValueNull {
 			values = append(values, '"')
 			for _, b := range row[at].Data {
