@@ -29,15 +29,40 @@ import (
 )
 
 const (
-	maxRequest     = 4 << 20 // bytes of a request's body; an area may have many vertices
+	// maxArea and maxRowsRequest are the bytes of a request's body. An area may have many vertices, and a page names at most maxRows rows.
+	maxArea        = 4 << 20
+	maxRowsRequest = 16 << 10
 	requestTimeout = time.Minute
+	// maxAnswering is how many requests of one kind are answered at a time. Each may hold several copies of a message.
+	maxAnswering = 4
 )
 
-// respondInTime is respond within requestTimeout.
-func respondInTime(w http.ResponseWriter, r *http.Request, answer func(*http.Request) (any, error)) {
-	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
-	defer cancel()
-	respond(w, r.WithContext(ctx), answer)
+// inTurns answers at most so many requests at a time, each within requestTimeout. The others wait with their body unread.
+func inTurns(places int, answer func(*http.Request) (any, error)) http.HandlerFunc {
+	taken := make(chan struct{}, places)
+	return func(w http.ResponseWriter, r *http.Request) {
+		ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
+		defer cancel()
+		connection := http.NewResponseController(w)
+		_ = connection.SetReadDeadline(time.Time{}) // it fails only if the client has gone
+
+		var err error
+		select {
+		case taken <- struct{}{}:
+			defer func() { <-taken }()
+		case <-ctx.Done():
+			err = fmt.Errorf("wait for earlier requests: %w", ctx.Err())
+		}
+		if r.ContentLength != 0 {
+			_ = connection.SetReadDeadline(time.Now().Add(arrivalTimeout))
+		}
+		respond(w, r.WithContext(ctx), func(r *http.Request) (any, error) {
+			if err != nil {
+				return nil, err
+			}
+			return answer(r)
+		})
+	}
 }
 
 // respond answers a request with JSON.
@@ -47,7 +72,6 @@ func respond(w http.ResponseWriter, r *http.Request, answer func(*http.Request) 
 			http.Error(w, "the request must have Content-Type application/json", http.StatusUnsupportedMediaType)
 			return
 		}
-		r.Body = http.MaxBytesReader(w, r.Body, maxRequest)
 	}
 	value, err := answer(r)
 	code := http.StatusOK
@@ -85,8 +109,13 @@ func statusOf(err error) int {
 	return http.StatusBadGateway
 }
 
-func readJSON(r *http.Request, to any) error {
-	if err := json.NewDecoder(r.Body).Decode(to); err != nil {
+// readJSON reads a body of at most limit bytes.
+func readJSON(r *http.Request, limit int64, to any) error {
+	err := json.NewDecoder(http.MaxBytesReader(nil, r.Body, limit)).Decode(to)
+	if _, tooLarge := errors.AsType[*http.MaxBytesError](err); tooLarge {
+		return refuse(http.StatusRequestEntityTooLarge, "read request: it is larger than %d KiB", limit>>10)
+	}
+	if err != nil {
 		return refuse(http.StatusBadRequest, "read request: %v", err)
 	}
 	return nil
@@ -308,7 +337,7 @@ func (s *Server) resolve(r *http.Request) (any, error) {
 		Action parking.Action
 		IDs    []uint64
 	}
-	if err := readJSON(r, &q); err != nil {
+	if err := readJSON(r, maxRowsRequest, &q); err != nil {
 		return nil, err
 	}
 	if q.Action != parking.Retry && q.Action != parking.Discard {
@@ -357,7 +386,7 @@ func (s *Server) area(r *http.Request) (any, error) {
 		Geometry json.RawMessage
 		Outbox   string
 	}
-	if err := readJSON(r, &q); err != nil {
+	if err := readJSON(r, maxArea, &q); err != nil {
 		return nil, err
 	}
 	for _, o := range s.config.Routed() {

@@ -130,10 +130,10 @@ func (s *Server) routes() http.Handler {
 		"GET /api/parked":      s.parked,
 		"GET /api/parked/{id}": s.parkedRow,
 		"POST /api/parked":     s.resolve,
-		"POST /api/area":       s.area,
 	} {
-		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) { respondInTime(w, r, answer) })
+		mux.HandleFunc(pattern, inTurns(maxAnswering, answer))
 	}
+	mux.HandleFunc("POST /api/area", inTurns(1, s.area)) // an area takes many times its size
 	mux.HandleFunc("POST /api/checks", s.checks)
 	return mux
 }
