@@ -106,7 +106,7 @@ func (t *table) readListed(ctx context.Context, parked *parkedRows, parts []int3
 
 // locate looks up the rows of some parked entries in their table. It returns them by the name of the entry, without their
 // values. An entry whose row was marked or deleted is absent from the result. If several unpublished rows have the same
-// name, it returns the first in the table's order.
+// name, it returns the first in the table's order. An entry has no key if that is very long: see outboxsql.Polling.Named.
 func (t *table) locate(ctx context.Context, entries []*parking.Row) (map[string]*row, error) {
 	found, ids := map[string]*row{}, make([]string, len(entries))
 	if len(entries) == 0 {
@@ -144,9 +144,6 @@ func (q *requests) postponedTo(ctx context.Context, entry *parking.Row) (string,
 // hasUnpublished reports whether the row of a parked entry is still in its table and unpublished. A retry discards the entry
 // if it is not. Several rows may have the entry's order value, so the id is compared too. It uses a transaction of its own.
 func (t *table) hasUnpublished(ctx context.Context, entry *parking.Row) (found bool, err error) {
-	if t.sql.ByID && entry.HasLongKey() { // the row cannot be looked up, which does not prove that it is gone
-		return true, nil
-	}
 	if err := t.db.begin(ctx); err != nil {
 		return false, err
 	}

@@ -341,9 +341,6 @@ func (r *Row) DescribeAggregate(ev *event.Event) {
 	r.AggregateType, r.AggregateID = short(ev.AggregateType), short(ev.AggregateID)
 }
 
-// HasLongKey reports whether the row has an id, but its Key was left out.
-func (r *Row) HasLongKey() bool { return r.Key == "" && r.ID != "" }
-
 // HasAggregateID reports whether a row from Read has an aggregate id. Of a long id, only the beginning is compared.
 func (r *Row) HasAggregateID(id string) bool { return r.AggregateID == short(id) }
 

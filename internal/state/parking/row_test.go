@@ -31,7 +31,7 @@ func TestParkedRowKeepsNoLongValue(t *testing.T) {
 	long := bytes.Repeat([]byte("a"), 1<<20)
 	var r Row
 	r.Describe(&event.Event{ID: long, Key: long, AggregateType: long, AggregateID: long, EventType: long})
-	if kept := len(r.ID + r.Key + r.AggregateType + r.AggregateID + r.EventType); kept > 2000 || !r.HasLongKey() || !r.HasAggregateID(string(long)) {
+	if kept := len(r.ID + r.Key + r.AggregateType + r.AggregateID + r.EventType); kept > 2000 || r.Key != "" || !r.HasAggregateID(string(long)) {
 		t.Errorf("the row keeps %d bytes: %.400v", kept, r)
 	}
 }
