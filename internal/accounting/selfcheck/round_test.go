@@ -282,3 +282,21 @@ func command(t *testing.T, s *env.System, variables map[string]string, args ...s
 	}
 	return out
 }
+
+func TestRowsWithLongIDsAreComparedButNotKeptInFull(t *testing.T) {
+	t.Parallel()
+	c := start(t, "ALTER TABLE outbox ALTER id TYPE text, ALTER id SET DEFAULT repeat('a@', 150) || gen_random_uuid()")
+	c.exec(insertSQL("order", "a", 3))
+	c.parking.Insert("large", 1, 3000)
+	c.wantMissing(c.verify(), nil)
+
+	var log strings.Builder
+	c.round.Source.Log = slog.New(slog.NewTextHandler(&log, nil))
+	c.exec("ALTER TABLE outbox ALTER id SET DEFAULT repeat('a@', 50000) || gen_random_uuid();" + loseSQL(2))
+	if missing := c.verify().Missing; len(missing.IDs) > 0 || len(missing.Ranges) != 1 {
+		t.Errorf("the missing rows are %.500v, want one range", missing)
+	}
+	if !strings.Contains(log.String(), "rows=2") || log.Len() > 2000 {
+		t.Errorf("the log has %d bytes: %.500s", log.Len(), log.String())
+	}
+}

@@ -2,6 +2,7 @@ package selfcheck
 
 import (
 	"context"
+	"crypto/sha256"
 	"fmt"
 	"strconv"
 	"strings"
@@ -28,7 +29,7 @@ type rows struct {
 	// tooMany is set if some rows were left out of unmatched. That happens only if more rows have the same order value than fit into
 	// memory. The pass then counts as in doubt.
 	tooMany bool
-	// unmatched maps the encoded id of each row whose message is not found yet to the row's transaction id. The value is 0 for a row that must
+	// unmatched maps the idOf of each row whose message is not found yet to the row's transaction id. The value is 0 for a row that must
 	// not be called missing, for example because it is already reported as unsent.
 	unmatched map[string]uint64
 	// excusedUpTo is a time up to which some rows may lack a message on purpose, as after a dismissal. Their ids are not known, so no row up
@@ -46,9 +47,17 @@ type rows struct {
 	removed uint64
 }
 
-// idOf returns the encoded id in a key (event.AppendKey). The time in a key is ignored, because created_at can change.
+// longestKept is the length in bytes up to which a pass keeps an encoded id as it is. No record lists a longer one (outboxsql.IsListable).
+const longestKept = 300
+
+// idOf returns the encoded id in a key (event.AppendKey). The time in a key is ignored, because created_at can change. Of a long id, it
+// returns the beginning and a digest, so that the number of rows bounds the memory of a pass.
 func idOf(_, key string) string {
 	id, _, _ := strings.Cut(key, "@")
+	if len(id) > longestKept {
+		beginning := strings.ReplaceAll(id[:longestKept/3], "%", "%25") // half an escape could not be decoded
+		return fmt.Sprintf("%s…%x", beginning, sha256.Sum256([]byte(id)))
+	}
 	return id
 }
 
@@ -92,7 +101,7 @@ func (r *Round) readRows(ctx context.Context, o *outbox, most int) error {
 			o.rows.tooMany = true
 		default:
 			key = event.AppendKey(key[:0], id.Data, event.Undated)
-			o.rows.unmatched[string(key)], err = strconv.ParseUint(string(row[3].Data), 10, 64)
+			o.rows.unmatched[idOf(o.name, string(key))], err = strconv.ParseUint(string(row[3].Data), 10, 64)
 		}
 		return err
 	}
