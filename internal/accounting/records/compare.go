@@ -37,15 +37,17 @@ func (s Store) TablesAndStreams(ctx context.Context, outboxes []*source.Outbox, 
 		}
 		var side missing.TableAndStream
 		err := unopened[name]
-		if _, isRead := superseded[name]; err == nil && !isRead {
-			superseded[name], err = s.supersededUpTo(ctx, name, cp)
-			unopened[name] = err
-		}
 		if err == nil {
 			side, err = s.TableAndStream(ctx, ids, o, streams[name], cp)
 		}
+		if err == nil && s.source.Polls() {
+			if _, isRead := superseded[name]; !isRead {
+				superseded[name], unopened[name] = s.polledSupersededUpTo(ctx, name)
+			}
+			side.SupersededUpTo, err = superseded[name], unopened[name]
+		}
 		if err == nil {
-			side.Absent, side.SupersededUpTo = slices.Contains(absent, name), superseded[name]
+			side.Absent = slices.Contains(absent, name)
 			sides = append(sides, side)
 		} else if err := failed(o, err); err != nil {
 			return nil, err
@@ -82,12 +84,9 @@ func (s Store) TableAndStream(ctx context.Context, ids IDs, o *source.Outbox, st
 	return side, errorpolicy.FromNATS(err)
 }
 
-// supersededUpTo returns [publish.Fingerprint.SupersededUpTo] for a stream, from the checkpoint or from the stream record of a polling source.
+// polledSupersededUpTo returns [publish.Fingerprint.SupersededUpTo] from the stream record of a polling source, which has no checkpoint.
 // A damaged record counts as none.
-func (s Store) supersededUpTo(ctx context.Context, stream string, cp *publish.Checkpoint) (uint64, error) {
-	if !s.source.Polls() {
-		return cp.SupersededUpTo(stream), nil
-	}
+func (s Store) polledSupersededUpTo(ctx context.Context, stream string) (uint64, error) {
 	type seen struct {
 		Fingerprint publish.Fingerprint `json:"fingerprint"`
 	}
