@@ -22,6 +22,9 @@ type Checkpoint struct {
 	Position event.Position
 	// CommittedAt is when the transaction at Position was committed. Before the first row, it is when the source was started.
 	CommittedAt time.Time
+	// CommittedBy is a time on the database's clock by which every transaction up to Position had committed. It may be later than
+	// CommittedAt, because commits overtake each other. It is zero if it is not known.
+	CommittedBy time.Time
 	// Confirmable is the LSN that may be confirmed to PostgreSQL.
 	Confirmable decoder.LSN
 	// Streams holds each stream's mark. Rows after Position are stored after it.
@@ -45,7 +48,7 @@ type Checkpoint struct {
 	Overlaps bool
 	// Lost holds the last stream sequence of each stream that had lost messages, at the time an operator accepted the loss.
 	Lost map[string]uint64
-	// AcceptedAt is when an operator last accepted such a state. It is zero if that never happened.
+	// AcceptedAt is when an operator last accepted such a state, on the database's clock. It is zero if that never happened.
 	AcceptedAt time.Time
 	Parked     Parked
 	// Catalog is the last verified state of tables and publication. It is nil if nothing
@@ -151,6 +154,7 @@ type checkpointEntry struct {
 	Identity     Identity               `json:"identity"`
 	Position     string                 `json:"w,omitempty"`
 	CommittedAt  *time.Time             `json:"committed_at,omitempty"`
+	CommittedBy  time.Time              `json:"committed_by,omitzero"`
 	Confirmable  string                 `json:"confirmable"`
 	Streams      map[string]Mark        `json:"streams"`
 	Passed       json.RawMessage        `json:"passed,omitempty"`
@@ -179,6 +183,7 @@ func (cp *Checkpoint) encode(writer string) ([]byte, error) {
 		Version:      checkpointVersion,
 		Source:       cp.Source,
 		Identity:     cp.Identity,
+		CommittedBy:  cp.CommittedBy,
 		Confirmable:  cp.Confirmable.String(),
 		Streams:      cp.Streams,
 		Passed:       cp.Passed,
@@ -228,6 +233,7 @@ func decodeCheckpoint(data []byte) (cp *Checkpoint, writer string, err error) {
 	cp = &Checkpoint{
 		Source:       e.Source,
 		Identity:     e.Identity,
+		CommittedBy:  e.CommittedBy,
 		Streams:      e.Streams,
 		Passed:       e.Passed,
 		Subjects:     e.Subjects,

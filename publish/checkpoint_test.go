@@ -23,6 +23,7 @@ func testCheckpoint() *Checkpoint {
 		Identity:    Identity{SystemID: "7301234567890123456", DatabaseOID: 16384, Database: "app", Slot: "tidegate"},
 		Position:    event.Position{Timeline: 1, Commit: 0x16B374D848, Index: 7},
 		CommittedAt: time.Date(2026, 11, 30, 22, 53, 39, 123456000, time.UTC),
+		CommittedBy: time.Date(2026, 11, 30, 22, 53, 39, 500000000, time.UTC),
 		Confirmable: 0x16B374D900,
 		Streams:     map[string]Mark{"OUTBOX": {Seq: 42, MsgID: "app.prod/public.outbox/7"}},
 		Subjects:    map[string][]string{"OUTBOX": {"outbox.*.*"}},

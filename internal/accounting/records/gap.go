@@ -45,7 +45,7 @@ func (g *OpenGap) IsReplayed(cp *publish.Checkpoint) bool {
 		return true
 	}
 	// An empty phase means that no replay is running. But tidegate accept also clears the phase of an unfinished replay. So the replay
-	// counts as complete only if nothing was accepted since the gap's end.
+	// counts as complete only if nothing was accepted since the gap's end. Both times are the database's.
 	return cp != nil && cp.Phase == "" && cp.AcceptedAt.Before(g.Until)
 }
 

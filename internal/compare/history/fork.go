@@ -1,6 +1,7 @@
 package history
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -19,13 +20,14 @@ import (
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
-// CoveredBefore returns a time before which every transaction that a checkpoint covers has committed. The second allows for clocks that
-// differ, and for commits that overtake each other.
+// CoveredBefore returns a time on the database's clock before which every transaction that a checkpoint covers has committed. The second
+// allows for commits that overtake each other. Only in a checkpoint that was stored without CommittedBy does the bridge's clock stand in.
 func CoveredBefore(cp *publish.Checkpoint) time.Time {
-	if cp.CommittedAt.After(cp.WrittenAt) {
-		return cp.CommittedAt.Add(time.Second)
+	by := cmp.Or(cp.CommittedBy, cp.WrittenAt)
+	if cp.CommittedAt.After(by) {
+		by = cp.CommittedAt
 	}
-	return cp.WrittenAt.Add(time.Second)
+	return by.Add(time.Second)
 }
 
 // FindFork sets Fork if the slot holds a transaction that is younger than the checkpoint that covers it. That is the only sign of data

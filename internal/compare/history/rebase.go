@@ -60,11 +60,11 @@ type Plan struct {
 
 // Rebase reports what disagrees, and computes the checkpoint from which a bridge resumes: from the slot's position on, every row
 // is published unless a stream shows that it is stored. events are those that the streams hold and the server lacks. parked names
-// the parked rows that the server lacks. cp is nil if there is no checkpoint.
+// the parked rows that the server lacks. cp is nil if there is no checkpoint. now is the database's time. The caller sets WrittenAt.
 func Rebase(source string, cp *publish.Checkpoint, s *Server, streams []Stream, events []Event, parked []string, now time.Time) *Plan {
 	p := &Plan{Source: source, Findings: []Finding{}, Events: append([]Event{}, events...), From: s.Confirmed.String()}
 	p.Next = &publish.Checkpoint{
-		Source: source, Identity: s.Identity, Confirmable: s.Confirmed, AcceptedAt: now, WrittenAt: now,
+		Source: source, Identity: s.Identity, Confirmable: s.Confirmed, AcceptedAt: now, CommittedBy: now,
 		Streams: map[string]publish.Mark{}, Fingerprints: map[string]publish.Fingerprint{},
 	}
 

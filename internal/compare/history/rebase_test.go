@@ -154,7 +154,7 @@ func TestRebaseKeepsNoSequenceThatAStreamWillUseAgain(t *testing.T) {
 	}
 
 	want := checkpoint()
-	want.AcceptedAt, want.WrittenAt = accepted, accepted
+	want.AcceptedAt, want.CommittedBy = accepted, accepted
 	want.Streams = marks{"restored": {Seq: 4}, "purged": {Seq: 49}, "intact": {Seq: 40}, "added": {Seq: 8}}
 	want.InitialFrom = marks{"restored": {Seq: 5}, "purged": {Seq: 10}, "intact": {Seq: 10}}
 	want.ForeignUpTo = sequences{"restored": 5, "purged": 20, "intact": 20}

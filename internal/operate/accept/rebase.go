@@ -2,6 +2,7 @@ package accept
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/format1"
@@ -127,7 +128,12 @@ func (a *Acceptance) plan(ctx context.Context, cp *publish.Checkpoint, srv *hist
 	}
 	a.discard = undone.parked
 
-	a.Plan = history.Rebase(a.sourceName(), cp, srv, streams, undone.events, undone.parkedNames, time.Now())
+	now, err := a.acceptTime(ctx, cp)
+	if err != nil {
+		return err
+	}
+	a.Plan = history.Rebase(a.sourceName(), cp, srv, streams, undone.events, undone.parkedNames, now)
+	a.Next.WrittenAt = time.Now()
 	a.Next.Catalog = catalog
 	a.Next.Server = a.server.Encode()
 	if contest.IsCopy(&a.server, cp) {
@@ -158,6 +164,29 @@ func (a *Acceptance) plan(ctx context.Context, cp *publish.Checkpoint, srv *hist
 		return err
 	}
 	return errorpolicy.FromNATS(a.findWholeGap(ctx, cp, srv, streams))
+}
+
+// acceptTime returns the next AcceptedAt. It is the database's time, because it is compared with those of rows, gaps and verification.
+// After a move to a server whose clock is behind, it still follows the last accept and the end of the open gap. Otherwise a bridge would
+// take the new checkpoint for an older one, and an unfinished replay for a complete one. cp may be nil.
+func (a *Acceptance) acceptTime(ctx context.Context, cp *publish.Checkpoint) (now time.Time, err error) {
+	sql, err := a.source.ConnectSQL(ctx, "setup")
+	if err != nil {
+		return now, err
+	}
+	defer source.CloseSQL(ctx, sql)
+	if err := sql.QueryRow(ctx, "SELECT clock_timestamp()").Scan(&now); err != nil {
+		return now, fmt.Errorf("read the server's time: %w", err)
+	}
+
+	if cp != nil && !now.After(cp.AcceptedAt) {
+		now = cp.AcceptedAt.Add(time.Microsecond)
+	}
+	gap, err := a.store().ReadGap(ctx)
+	if gap != nil && now.Before(gap.Until) {
+		now = gap.Until
+	}
+	return now, err
 }
 
 // undone is what NATS holds of transactions that the server does not have, as after a restore or a failover to a standby that was behind.

@@ -172,6 +172,7 @@ func (s *Session) progress(now time.Time) pendingCheckpoint {
 
 	if p.Position.Compare(point.Position) > 0 { // p.Position is zero before the session's first row
 		point.Position = p.Position
+		point.CommittedBy = time.UnixMicro(s.receiver.latestCommit.Load()).UTC()
 	}
 	point.Confirmable = max(point.Confirmable, s.tracker.confirmable)
 	point.Overlaps = point.Overlaps && point.Confirmable < s.WALEnd()

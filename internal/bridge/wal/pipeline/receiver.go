@@ -47,6 +47,8 @@ type receiver struct {
 	storedUpTo event.Position
 	// storedBefore is a time before which all rows up to storedUpTo were committed.
 	storedBefore time.Time
+	// latestCommit is the latest commit time of the transactions that have passed checkRollback, in microseconds since 1970.
+	latestCommit atomic.Int64
 	// reachedStored is set once a transaction at or after storedUpTo has passed checkRollback.
 	reachedStored atomic.Bool
 	// rolledBack returns the error that ends the session because PostgreSQL was restored. since is the commit time of the

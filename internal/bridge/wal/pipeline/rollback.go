@@ -22,14 +22,16 @@ func (r *receiver) checkRollback() error {
 	if r.at.Compare(r.storedUpTo) <= 0 && r.begin.CommitTime.After(r.storedBefore) {
 		return r.rolledBack(r.begin.CommitTime)
 	}
+	r.latestCommit.Store(max(r.latestCommit.Load(), r.begin.CommitTime.UnixMicro()))
 	if r.at.Commit >= r.storedUpTo.Commit && !r.reachedStored.Load() {
 		r.reachedStored.Store(true)
 	}
 	return nil
 }
 
-// checkpointTime returns the WrittenAt of the next checkpoint. That time is the only evidence of a rollback, so it stands still until
-// checkRollback has seen all that the session's first checkpoint covers. It still differs from the last one, which shows a new write.
+// checkpointTime returns the WrittenAt of the next checkpoint. Without CommittedBy, that time is the only evidence of a rollback. So it
+// stands still until checkRollback has seen all that the session's first checkpoint covers. It still differs from the last one, which shows
+// a new write.
 func (s *Session) checkpointTime(now time.Time) time.Time {
 	covered := s.receiver.storedUpTo
 	passed := covered.IsZero() || s.receiver.reachedStored.Load() || max(s.confirmed, s.tracker.confirmable) > covered.Commit
