@@ -251,16 +251,12 @@ func (s *session) readShape(ctx context.Context, r *Row) (string, error) {
 // endedWithoutReason reports whether the connection has ended as that of a crashed backend does. The server tells its other clients why
 // their connections end, with an error or a warning of class 57. A pooler reports a lost connection with class 08.
 func (s *session) endedWithoutReason(err error) bool {
-	if err == nil || isEndedByUs(err) {
+	if err == nil || !s.conn.IsClosed() {
 		return false
 	}
-	explained := s.warned || isIntervention(pgerr.Code(err))
-	return s.conn.IsClosed() && !explained
-}
-
-func isEndedByUs(err error) bool {
-	causes := []error{context.Canceled, context.DeadlineExceeded, errSilent, pgsession.ErrUnanswered}
-	return slices.ContainsFunc(causes, func(cause error) bool { return errors.Is(err, cause) })
+	ours := []error{context.Canceled, context.DeadlineExceeded, errSilent, pgsession.ErrUnanswered}
+	endedByUs := slices.ContainsFunc(ours, func(cause error) bool { return errors.Is(err, cause) })
+	return !endedByUs && !s.warned && !isIntervention(pgerr.Code(err))
 }
 
 func isIntervention(code string) bool { return strings.HasPrefix(code, "57") }
