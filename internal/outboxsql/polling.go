@@ -205,8 +205,8 @@ func (p *Polling) due(part, within string) string {
 	free := p.aggregate + " <> ALL ($1::bigint[])"
 	if p.ByID { // the planner removes the second term
 		free += " OR $2::bigint[] IS NULL"
-	} else {
-		free += " OR " + p.orderValue + " < (SELECT b.place FROM unnest($1::bigint[], $2::bigint[]) AS b(aggregate, place) WHERE b.aggregate = " + p.aggregate + ")"
+	} else { // a subquery would hash the aggregate again for each element of $1
+		free += " OR " + p.orderValue + " < ($2::bigint[])[pg_catalog.array_position($1::bigint[], " + p.aggregate + ")]"
 	}
 	return And(p.unpublished(part), within, "(cardinality($1::bigint[]) = 0 OR "+free+")")
 }

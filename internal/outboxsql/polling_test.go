@@ -3,6 +3,8 @@ package outboxsql_test
 import (
 	"reflect"
 	"slices"
+	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
@@ -125,5 +127,38 @@ func TestRowsAreToldApartByTypeAndPartition(t *testing.T) {
 	})
 	if err == nil || !slices.Equal(ids, []string{"500", "3", "1"}) {
 		t.Errorf("three rows and a free address give %v, %v", ids, err)
+	}
+}
+
+// The aggregate ids are stored out of line, so PostgreSQL counts how often it reads one.
+func TestWorkForBlockedRowsGrowsWithTheirNumberAndNotItsSquare(t *testing.T) {
+	s := twins(t)
+	s.exec(`TRUNCATE outbox; ALTER TABLE outbox ALTER aggregate_id SET STORAGE EXTERNAL;
+		INSERT INTO outbox (id, seq, aggregate_type, aggregate_id) SELECT i, i, 'a', i || repeat('x', 3000) FROM generate_series(101, 300) i`)
+	sql := s.Polling(false)
+	var ids, aggregates, from, parts []string
+	for id := 101; id <= 300; id++ {
+		ids = append(ids, strconv.Itoa(id))
+	}
+	for _, row := range s.polled(sql.Named(), ids) {
+		aggregates, from = append(aggregates, row[outboxsql.ColAggregate]), append(from, row[outboxsql.ColOrderValue])
+		parts = append(parts, row[outboxsql.ColPart])
+	}
+	from[7] = "109" // row 108 lies before the first blocked row of its aggregate
+
+	reads := func() int {
+		n, err := strconv.Atoi(s.column(`SELECT pg_stat_get_xact_tuples_fetched(indexrelid) FROM pg_index, pg_class c
+			WHERE indrelid = reltoastrelid AND c.oid = 'high'::regclass`))
+		must(t, err)
+		return n
+	}
+	array := func(values []string) string { return "{" + strings.Join(values, ",") + "}" }
+	before := reads()
+	due := s.polled(sql.Read(false), array(aggregates), array(from), array(parts), 100)
+	if len(due) != 1 || due[0][outboxsql.ColOrderValue] != "108" {
+		t.Errorf("%d rows are due, want only row 108", len(due))
+	}
+	if n := reads() - before; n < len(ids) || n > 20*len(ids) {
+		t.Errorf("%d parts of aggregate ids were read for %d rows", n, len(ids))
 	}
 }
