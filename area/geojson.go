@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -22,14 +21,16 @@ import (
 // geometries and polygons.
 func GeoJSON(text []byte) (a *Area, err error) {
 	if !utf8.Valid(text) || bytes.HasPrefix(text, []byte("\ufeff")) { // others need no copy
-		if text, _, err = transform.Bytes(unicode.BOMOverride(transform.Nop), text); err != nil {
+		text, _, err = transform.Bytes(unicode.BOMOverride(transform.Nop), text)
+		if err != nil {
 			return nil, fmt.Errorf("read GeoJSON: %w", err)
 		}
 	}
 	if err := json.Unmarshal(text, &struct{}{}); err != nil {
 		return nil, fmt.Errorf("read GeoJSON: %w", err)
 	}
-	if a, err = readObject(text); err != nil {
+	a, err = readObject(text)
+	if err != nil {
 		return nil, fmt.Errorf("read GeoJSON: %w", err)
 	}
 	if len(a.shapes) == 0 {
@@ -47,7 +48,9 @@ const (
 	maxDepth = 32
 )
 
-// reader makes the shapes of a GeoJSON text, which must be valid JSON. It copies no part of the text, and keeps only what becomes an edge.
+var errTooDeep = fmt.Errorf("collections are nested deeper than the limit of %d: put their members into one", maxDepth)
+
+// reader collects shapes, and reads those of a GeoJSON text, which must be valid JSON. It copies no part of the text, and keeps only what becomes an edge.
 type reader struct {
 	shapes    []shape
 	positions int
@@ -75,7 +78,8 @@ func nextValue(d *jsontext.Decoder, text []byte) ([]byte, error) {
 
 // eachItem calls read for each item of the next value of d, which is an array or null. read must consume the item.
 func eachItem(d *jsontext.Decoder, read func() error) error {
-	switch open, err := d.ReadToken(); {
+	open, err := d.ReadToken()
+	switch {
 	case err != nil || open.Kind() == 'n':
 		return err
 	case open.Kind() != '[':
@@ -86,7 +90,7 @@ func eachItem(d *jsontext.Decoder, read func() error) error {
 			return err
 		}
 	}
-	_, err := d.ReadToken()
+	_, err = d.ReadToken()
 	return err
 }
 
@@ -98,7 +102,8 @@ type members struct {
 
 func membersOf(text []byte) (m members, err error) {
 	d := decoderOf(text)
-	if open, err := d.ReadToken(); err != nil || open.Kind() != '{' {
+	open, err := d.ReadToken()
+	if err != nil || open.Kind() != '{' {
 		return m, fmt.Errorf("want an object, got %.30q", text)
 	}
 	for d.PeekKind() == '"' && err == nil {
@@ -124,7 +129,7 @@ func membersOf(text []byte) (m members, err error) {
 
 func (r *reader) object(text []byte, depth int) error {
 	if depth > maxDepth {
-		return fmt.Errorf("collections are nested deeper than the limit of %d: put their members into one", maxDepth)
+		return errTooDeep
 	}
 	m, err := membersOf(text)
 	if err != nil {
@@ -209,20 +214,23 @@ func (r *reader) keep(s *shape, err error) error {
 	case len(r.shapes) == maxShapes:
 		return fmt.Errorf("the area has more than the limit of %d geometries and polygons: merge them, as with ST_Union", maxShapes)
 	}
-	r.shapes = append(r.shapes, *s)
+	r.shapes = append(grow(r.shapes, 1), *s)
 	return nil
 }
 
 // addTo adds a line to s, whose positions read appends to r.line. If s is filled, the line is a ring.
 func (r *reader) addTo(s *shape, read func() error) error {
 	r.line = r.line[:0]
-	if err := read(); err != nil || len(r.line) == 0 {
+	if err := read(); err != nil {
 		return err
+	}
+	if len(r.line) == 0 {
+		return nil
 	}
 	if first := r.line[0]; s.filled && first != r.line[len(r.line)-1] {
 		return fmt.Errorf("the ring from [%v %v] is not closed: its first and last positions differ", first.lon, first.lat)
 	}
-	s.edges = slices.Grow(s.edges, len(r.line))
+	s.edges = grow(s.edges, len(r.line))
 	s.addLine(unwrap(r.line))
 	return nil
 }
@@ -254,12 +262,27 @@ func (r *reader) position(d *jsontext.Decoder) error {
 		return err
 	case n == 1:
 		return fmt.Errorf("position [%v]: want longitude and latitude", p.lon)
-	case r.positions == maxPositions:
+	}
+	return r.add(p)
+}
+
+// add appends p to r.line.
+func (r *reader) add(p position) error {
+	if r.positions == maxPositions {
 		return fmt.Errorf("the area has more than the limit of %d positions: simplify it, as with ST_SimplifyPreserveTopology", maxPositions)
 	}
 	r.positions++
-	r.line = append(r.line, p)
+	r.line = append(grow(r.line, 1), p)
 	return p.check()
+}
+
+// grow returns s with room for n more items. It doubles a slice that is full, because the small steps of append leave four times as much garbage.
+func grow[T any](s []T, n int) []T {
+	if len(s)+n <= cap(s) {
+		return s
+	}
+	doubled := min(2*cap(s), maxPositions)
+	return append(make([]T, 0, max(len(s)+n, doubled)), s...)
 }
 
 // unwrap makes the longitudes of a line that crosses the antimeridian continuous: they continue beyond 180.

@@ -25,6 +25,11 @@ func (b box) turned(by float64) box {
 	return b
 }
 
+// with returns the smallest box around b and c.
+func (b box) with(c box) box {
+	return box{min(b.west, c.west), min(b.south, c.south), max(b.east, c.east), max(b.north, c.north)}
+}
+
 // relation describes how a box lies relative to an area.
 type relation uint8
 
@@ -40,46 +45,45 @@ func (s *shape) line(a, b position) {
 	if len(s.edges) == 0 {
 		s.bounds = own
 	}
-	s.bounds = box{
-		min(s.bounds.west, own.west), min(s.bounds.south, own.south), max(s.bounds.east, own.east), max(s.bounds.north, own.north),
-	}
+	s.bounds = s.bounds.with(own)
 	s.edges = append(s.edges, edge{a, b})
 }
 
-// relate compares b with the area. If several shapes contain b only together, the result is partly.
-func (a *Area) relate(b box) relation {
-	best := apart
-	for i := range a.shapes {
-		if best = max(best, a.shapes[i].relate(b)); best == within {
-			break
-		}
-	}
-	return best
-}
+// relate compares b with the shape.
+func (s *shape) relate(b box) relation { return s.relateBy(b, s.scan) }
 
-// relate compares b with the shape, at every shift by 360 degrees at which their longitudes overlap. If no edge touches b, all of it lies on one
+// relateBy compares b with the shape, at every shift by 360 degrees at which their longitudes overlap. If no edge touches b, all of it lies on one
 // side, so one corner decides. The edges north of that corner are counted over all shifts together, because the rings of a surface may lie a
 // full turn apart.
-func (s *shape) relate(b box) relation {
+func (s *shape) relateBy(b box, scan func(box) (touches, odd bool)) relation {
 	if b.south > s.bounds.north || b.north < s.bounds.south {
 		return apart
 	}
 	inside := false
 	for turn := math.Ceil((s.bounds.west - b.east) / 360); b.west+turn*360 <= s.bounds.east; turn++ {
-		here := b.turned(turn * 360)
-		for _, e := range s.edges {
-			if e.touches(here) {
-				return partly
-			}
-			if s.filled && e.above(position{here.west, here.south}) {
-				inside = !inside
-			}
+		touches, odd := scan(b.turned(turn * 360))
+		if touches {
+			return partly
 		}
+		inside = inside != odd
 	}
 	if inside {
 		return within
 	}
 	return apart
+}
+
+// scan reports whether an edge touches b. If none does, odd is whether a surface has an odd number of edges north of b's south-western corner.
+func (s *shape) scan(b box) (touches, odd bool) {
+	for _, e := range s.edges {
+		if e.touches(b) {
+			return true, false
+		}
+		if s.filled && e.above(position{b.west, b.south}) {
+			odd = !odd
+		}
+	}
+	return false, odd
 }
 
 // touches reports whether e and b have a position in common.

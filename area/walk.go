@@ -3,11 +3,20 @@
 package area
 
 import (
+	"errors"
 	"fmt"
 	"math"
 
 	"github.com/uber/h3-go/v4"
 )
+
+// The steps that the index may take for one cover. Only an area with very many long edges or shapes on top of each other needs more.
+const (
+	baseSteps      = 400_000_000
+	stepsPerFilter = 20_000
+)
+
+var errTangled = errors.New("too many of its edges or polygons overlap: merge or simplify them, as with ST_Union or ST_SimplifyPreserveTopology")
 
 // closest returns the cover with the finest resolution that needs at most limit filters, and the cells of those filters. H3's own polygon
 // fill is not used: it omits cells whose centre lies outside the polygon, although parts of them lie inside.
@@ -16,11 +25,12 @@ func (a *Area) closest(finest, limit int, reach float64) (*Cover, []uint64, erro
 	if err != nil {
 		return nil, nil, fmt.Errorf("list H3 base cells: %w", err)
 	}
+	x := newIndex(a.shapes, baseSteps+stepsPerFilter*int64(min(limit, math.MaxInt32)))
 	var best *walk
 	fewest := len(base)
 	for res := 0; res <= finest; res++ {
 		// Complete sets of children are merged into their parent, so more than limit cells may be examined. left bounds this work.
-		w := &walk{area: a, resolution: res, reach: reach, left: len(base) + 16*limit}
+		w := &walk{area: x, resolution: res, reach: reach, left: len(base) + 16*limit}
 		for _, c := range base {
 			if _, err := w.add(c); err != nil {
 				return nil, nil, err
@@ -49,7 +59,7 @@ func (a *Area) closest(finest, limit int, reach float64) (*Cover, []uint64, erro
 // A subject follows the hierarchy of cell indexes, and an H3 cell does not contain its descendants exactly: some reach beyond its
 // edge, and some of its own rim belongs to neighbours. So a cell is compared with the area by the space of all its descendants.
 type walk struct {
-	area       *Area
+	area       *index
 	resolution int
 	reach      float64 // see Options
 	left       int     // how many cells along the edge may still be examined
@@ -65,6 +75,9 @@ func (w *walk) add(c h3.Cell) (bool, error) {
 		return false, fmt.Errorf("locate H3 cell %v: %w", c, err)
 	}
 	relation := w.area.relate(place.box)
+	if w.area.steps < 0 {
+		return false, errTangled
+	}
 	if relation == apart || w.left < 0 {
 		return false, nil
 	}
