@@ -14,7 +14,8 @@ import (
 
 func (l *loader) checkStreams(c *Config) {
 	l.require(len(c.Streams) > 0, "streams", "is an empty list", "write a stream, or remove the key for the default one")
-	names, isUsed := map[string]int{}, l.usedStreams(c)
+	names := map[string]int{}
+	isUsed := l.usedStreams(c)
 	for i, s := range toCheck(l, c.Streams) {
 		path := fmt.Sprintf("streams[%d].", i)
 		l.require(s.Name != "", path+"name", "is missing", "write the stream's name, such as OUTBOX")
@@ -25,7 +26,7 @@ func (l *loader) checkStreams(c *Config) {
 		names[s.Name] = i
 		l.require(isUsed(s.Name), path+"name", "is not used by any outbox", "remove the stream, or name it in the outbox that publishes to it")
 
-		l.require(!l.isGiven(path+"replicas") || s.Replicas >= 1 && s.Replicas <= 5, path+"replicas", "is not between 1 and 5", "write 1, or 3 on a cluster")
+		l.require(!l.isGiven(path+"replicas") || (s.Replicas >= 1 && s.Replicas <= 5), path+"replicas", "is not between 1 and 5", "write 1, or 3 on a cluster")
 		l.checkMaxBytes(path+"max_bytes", s.MaxBytes)
 		for _, subject := range s.Subjects {
 			isWellFormed := matches(`^[^\s.*>$][^\s.*>]*(\.([^\s.*>]+|\*))*(\.>)?$`, subject)
@@ -48,7 +49,8 @@ func (l *loader) checkMaxBytes(path string, size int64) {
 // usedStreams returns a function that reports whether an outbox or a table names a stream. It is also true where another problem is the
 // cause: an outbox's own stream setting is invalid, or there is neither an outbox nor a table.
 func (l *loader) usedStreams(c *Config) func(stream string) bool {
-	named, all := map[string]bool{}, len(c.Outboxes)+len(c.Tables) == 0
+	named := map[string]bool{}
+	all := len(c.Outboxes)+len(c.Tables) == 0
 	for i, o := range c.Outboxes {
 		named[o.Stream] = true
 		all = all || l.failed[fmt.Sprintf("outboxes[%d].stream", i)]
@@ -95,7 +97,10 @@ func (l *loader) checkTable(path, name string) {
 
 // checkOutboxStream requires that an outbox or a table names a listed stream. derive has filled in the default if there is only one.
 func (l *loader) checkOutboxStream(c *Config, path, stream string) {
-	if len(c.Streams) == 0 || stream != "" && l.streams[stream] != nil { // checkStreams reports an empty list
+	if len(c.Streams) == 0 { // checkStreams reports it
+		return
+	}
+	if stream != "" && l.streams[stream] != nil {
 		return
 	}
 

@@ -1,12 +1,14 @@
 package config
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"os"
 	"strings"
+	"unicode/utf8"
 
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
@@ -27,6 +29,9 @@ func ReadText(r io.Reader, limit int64) ([]byte, error) {
 		return nil, fmt.Errorf("%w of %s", errTooLarge, formatSize(limit))
 	}
 
+	if utf8.Valid(data) { // it needs no copy
+		return bytes.TrimPrefix(data, []byte("\ufeff")), nil
+	}
 	text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), data)
 	return text, err
 }

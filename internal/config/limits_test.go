@@ -53,3 +53,19 @@ func TestLoadingAllocatesNoFasterThanTheFileGrows(t *testing.T) {
 		}
 	}
 }
+
+func TestItemsOfAllListsCountTogether(t *testing.T) {
+	lists := func(outboxes int) string {
+		items := func(n int) string { return "[" + strings.Repeat("{},", n) + "]\n" }
+		return "streams: " + items(9000) + "tables: " + items(999) + "outboxes: " + items(outboxes)
+	}
+	const refusal = "together have more than the limit of 10000 items"
+	if _, problems := loadCounted(lists(1)); strings.Contains(problems, refusal) {
+		t.Errorf("at the limit: %.200s", problems)
+	}
+	for _, outboxes := range []int{2, 10_000} {
+		if allocated, problems := loadCounted(lists(outboxes)); !strings.Contains(problems, refusal) || allocated > 40<<20 {
+			t.Errorf("%d outboxes allocate %d MiB: %.200s", outboxes, allocated>>20, problems)
+		}
+	}
+}

@@ -2,6 +2,7 @@ package config
 
 import (
 	"cmp"
+	"fmt"
 	"os"
 	"slices"
 	"strings"
@@ -24,6 +25,9 @@ type Options struct {
 	// Consumer is nil for a bridge and its commands.
 	Consumer *Consumer
 }
+
+// maxEntries is how many streams, outboxes and tables a configuration may have together. Even an empty one gets a value for each of its keys.
+const maxEntries = 10_000
 
 // keyAnnotation marks the flags of AddFlags. A command may hide one with its own flag of that name, which sets no key.
 const keyAnnotation = "key"
@@ -64,6 +68,13 @@ func Load(o Options) (*Config, *Origins, error) {
 	if o.Consumer != nil {
 		l.keepForConsumer(o.Consumer, inFile)
 		missingHint = "give the URL of the application's database with " + o.Consumer.DatabaseFlag + ", or in TIDEGATE_POSTGRES_URL"
+	}
+
+	if l.entries() > maxEntries {
+		return nil, nil, Problems{{
+			Origin: "streams, outboxes and tables", Reason: fmt.Sprintf("together have more than the limit of %d items", maxEntries),
+			Hint: "divide them among several sources",
+		}}
 	}
 
 	cfg := l.decode()
@@ -138,6 +149,16 @@ type value struct {
 
 // isGiven reports whether a key was set anywhere.
 func (l *loader) isGiven(path string) bool { return l.values[path].source > 0 }
+
+// entries returns how many streams, outboxes and tables are given.
+func (l *loader) entries() (n int) {
+	for list, items := range l.items {
+		if l.isGiven(list) {
+			n += items
+		}
+	}
+	return n
+}
 
 // isFromFile reports whether the value of a key that is given was read from a file of its own, which <path>_file names.
 // It holds only after set has run for path. It is also true if neither key is given.

@@ -65,7 +65,7 @@ and ` + "`tidegate config check`" + ` lists all problems.
   shows these warnings.
 - **Encoding.** The file is UTF-8, or UTF-16 with a byte order mark. In a list of names, numbers and dates are taken as they are written.
 - **Limits.** A configuration, secret, key or certificate file: 1 MiB. YAML: 100,000 keys and values, 10,000 items in a list, 100 keys in a
-  group, 32 levels, 4 MiB of text. What an alias repeats counts each time.
+  group, 32 levels, 4 MiB of text. What an alias repeats counts each time. Streams, outboxes and tables: 10,000 together.
 - **Lists.** ` + "`[]`" + ` stands for a list item. Without ` + "`streams`" + ` there is one stream, ` + "`OUTBOX`" + `; without ` + "`outboxes` and `tables`" + ` there is one
   outbox, ` + "`public.outbox`" + ` of kind event.
 - **Columns.** ` + "`outboxes[].columns`" + ` needs only the columns whose names differ from the defaults. ` + "`\"\"`" + ` unmaps a column.

@@ -108,7 +108,10 @@ func toCheck[T any](l *loader, items []T) iter.Seq2[int, T] {
 	return func(yield func(int, T) bool) {
 		most := len(l.problems) + manyProblems
 		for i, item := range items {
-			if len(l.problems) >= most || !yield(i, item) {
+			if len(l.problems) >= most {
+				return
+			}
+			if !yield(i, item) {
 				return
 			}
 		}

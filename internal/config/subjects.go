@@ -51,7 +51,8 @@ func (l *loader) checkReach(path string, o Outbox) {
 		return
 	}
 
-	filter, named := route.Subjects(), cmp.Or(l.streams[o.Stream], &Stream{}).Subjects
+	filter := route.Subjects()
+	named := cmp.Or(l.streams[o.Stream], &Stream{}).Subjects
 	if len(named) == 0 && strings.ContainsAny(filter[:1], "*>") {
 		reason := "has a placeholder in its first token, so the subjects of stream " + shorten(o.Stream) + " are unknown"
 		const hint = "list them in streams[].subjects, such as [shop.>], or begin the template with a prefix, such as events."
