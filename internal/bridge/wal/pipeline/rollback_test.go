@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
 )
 
@@ -26,5 +27,16 @@ func TestACheckpointKeepsItsTimeUntilItsTransactionsAreChecked(t *testing.T) {
 	f.begin()
 	if got := s.checkpointTime(now); !got.Equal(now) {
 		t.Errorf("within the checkpoint's transaction, the time is %v", got)
+	}
+}
+
+// Otherwise the overtaken transaction would look like a restore when the slot sends it again.
+func TestTheLatestCommitNeedNotBeTheLast(t *testing.T) {
+	f := newTestReceiver(t)
+	latest := time.Unix(100, 0)
+	f.handle(&decoder.Message{Kind: decoder.KindBegin, Begin: decoder.Begin{FinalLSN: 50, CommitTime: latest}})
+	f.handle(&decoder.Message{Kind: decoder.KindBegin, Begin: decoder.Begin{FinalLSN: 60, CommitTime: latest.Add(-time.Minute)}})
+	if got := time.UnixMicro(f.latestCommit.Load()); !got.Equal(latest) {
+		t.Errorf("the latest commit is at %v, want %v", got, latest)
 	}
 }
