@@ -29,7 +29,7 @@ func (s *Stream) Check(m *event.Message, maxPayload int) error {
 	switch {
 	case head > event.MaxHeaderBlock:
 		return &LimitError{What: "the header block", Size: head, Limit: event.MaxHeaderBlock}
-	case !s.inMemory && maxPayload >= maxStored && size > maxStored:
+	case !s.InMemory && maxPayload >= maxStored && size > maxStored:
 		return &LimitError{What: pinned.WholeMessage, Size: size, Limit: maxStored, Of: "the most that NATS can store, whatever its max_payload"}
 	case maxPayload > 0 && size > maxPayload:
 		return &LimitError{What: pinned.WholeMessage, Size: size, Limit: maxPayload, Of: "max_payload of the NATS server"}

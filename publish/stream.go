@@ -29,6 +29,8 @@ type Stream struct {
 	MaxAge time.Duration
 	// AtomicBatches is set if the stream accepts batches, and keeps all of their messages.
 	AtomicBatches bool
+	// InMemory is set if the stream does not store its messages in files.
+	InMemory bool
 
 	conn *Conn
 	// own holds the subjects to which the bridge publishes.
@@ -53,7 +55,6 @@ type Stream struct {
 	// transformed is set if the stream stores messages under other subjects than those to which they are published.
 	transformed bool
 	behindLeaf  bool
-	inMemory    bool
 	// bucket is set for the bucket of parked rows. There each message id is used once, and identifies its message alone.
 	bucket bool
 
@@ -163,8 +164,8 @@ func (s *Stream) take(c *jetstream.StreamConfig) {
 	suitsBatches := c.AllowAtomicPublish && !s.removes() && c.RePublish == nil
 	s.AtomicBatches = suitsBatches && !s.conn.OlderThan(BatchesSince())
 	s.behindLeaf = s.conn.BehindLeaf()
-	s.inMemory = c.Storage == jetstream.MemoryStorage
-	if s.inMemory {
+	s.InMemory = c.Storage == jetstream.MemoryStorage
+	if s.InMemory {
 		s.conn.hasMemoryStream.Store(true)
 	}
 	s.transformed = c.SubjectTransform != nil

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
@@ -162,7 +163,11 @@ func limitsOf(conn *publish.Conn, src *source.Source, streams []*stream, name st
 		if s.name == name && s.info != nil {
 			limits.Subjects = s.subjects
 			limits.MaxMsgSize = cmp.Or(int(s.info.Config.MaxMsgSize), -1)
+			limits.InMemory = s.info.Config.Storage == jetstream.MemoryStorage
 			maxPayload = conn.MaxPayload()
+			if limits.InMemory {
+				maxPayload = int(conn.NATS().MaxPayload())
+			}
 		}
 	}
 	return limits, maxPayload
