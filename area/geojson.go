@@ -48,9 +48,7 @@ const (
 	maxDepth = 32
 )
 
-var errTooDeep = fmt.Errorf("collections are nested deeper than the limit of %d: put their members into one", maxDepth)
-
-// reader collects shapes, and reads those of a GeoJSON text, which must be valid JSON. It copies no part of the text, and keeps only what becomes an edge.
+// reader makes the shapes of a GeoJSON text, which must be valid JSON. It copies no part of the text, and keeps only what becomes an edge.
 type reader struct {
 	shapes    []shape
 	positions int
@@ -129,7 +127,7 @@ func membersOf(text []byte) (m members, err error) {
 
 func (r *reader) object(text []byte, depth int) error {
 	if depth > maxDepth {
-		return errTooDeep
+		return fmt.Errorf("collections are nested deeper than the limit of %d: put their members into one", maxDepth)
 	}
 	m, err := membersOf(text)
 	if err != nil {

@@ -45,7 +45,7 @@ func newAreaCmd(s *settings) *cobra.Command {
 
 	s.addFileFlag(cmd)
 	cmd.Flags().StringVar(&f.bbox, "bbox", "", "the area as west,south,east,north in degrees; west is greater than east across the antimeridian")
-	cmd.Flags().StringVar(&f.geojson, "geojson", "", "a file with the area as GeoJSON or WKT, at most 32 MiB, 2,000,000 positions, 500,000 geometries and 32 nested collections; - is standard input")
+	cmd.Flags().StringVar(&f.geojson, "geojson", "", "a file with the area as GeoJSON or WKT, at most 32 MiB, 2,000,000 positions (1,000,000 as WKT) and 32 nested collections; - is standard input")
 	cmd.Flags().StringVar(&f.outbox, "outbox", "", "the outbox whose features to follow, as schema.table, if there are several")
 	cmd.Flags().StringVar(&f.options.Subject, "subject", "", "subject template with {h3}, instead of the outbox's; a value in place of a placeholder narrows it")
 	cmd.Flags().IntVar(&f.options.Resolution, "resolution", 0, "the resolution of {h3} in the subjects")
@@ -56,6 +56,7 @@ func newAreaCmd(s *settings) *cobra.Command {
 	asJSON := addJSON(cmd)
 
 	printCover := func() error {
+		keepHeapNear(areaMemory)
 		a, err := f.area(cmd.InOrStdin())
 		if err != nil {
 			return err

@@ -1,19 +1,29 @@
 package main
 
 import (
-	"bytes"
 	"fmt"
 	"io"
 	"regexp"
 	"strconv"
 	"strings"
 
+	"github.com/twpayne/go-geom/encoding/geojson"
+	"github.com/twpayne/go-geom/encoding/wkt"
+
 	"github.com/tidegate-cdc/tidegate/area"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 )
 
-// maxAreaFile is the size of the largest file with an area. Package area limits what is in it.
-const maxAreaFile = 32 << 20
+// Limits of an area's file.
+const (
+	maxAreaFile = 32 << 20
+	maxWKTDepth = 32 + 3 // parentheses: of collections, and of a MULTIPOLYGON in them
+	// The parser of WKT needs memory for every position and part before package area can count them, so WKT has lower limits.
+	maxWKTPositions = 1_000_000
+	maxWKTParts     = 250_000 // a part is a list in parentheses, or EMPTY
+	// areaMemory is the size near which the garbage collector keeps the heap. The largest area leaves more garbage than that.
+	areaMemory = 180 << 20
+)
 
 var (
 	wktStart = regexp.MustCompile(`(?i)^\s*(?:SRID=(\d+);\s*)?((?:MULTI)?(?:POINT|LINESTRING|POLYGON)|GEOMETRYCOLLECTION)[\sZM]*(?:\(|EMPTY)`)
@@ -63,18 +73,41 @@ func readArea(name string, stdin io.Reader) (a *area.Area, err error) {
 	case err != nil:
 		return nil, fmt.Errorf("read GeoJSON: %w", err)
 	case wktStart.Match(text):
-		return fromWKT(text)
+		if text, err = fromWKT(string(text)); err != nil {
+			return nil, fmt.Errorf("read WKT: %w", err)
+		}
 	}
 	return area.GeoJSON(text)
 }
 
-// fromWKT reads WKT, or the EWKT of PostGIS. text must match wktStart.
-func fromWKT(text []byte) (*area.Area, error) {
-	if srid := wktStart.FindSubmatch(text)[1]; len(srid) > 0 {
-		if string(srid) != "4326" {
-			return nil, fmt.Errorf("read WKT: SRID %.30s: want degrees (EPSG:4326); convert it with ST_Transform(geom, 4326)", srid)
+// fromWKT converts WKT, or the EWKT of PostGIS, to GeoJSON. text must match wktStart.
+func fromWKT(text string) ([]byte, error) {
+	if srid := wktStart.FindStringSubmatch(text)[1]; srid != "" {
+		if srid != "4326" {
+			return nil, fmt.Errorf("SRID %s: want degrees (EPSG:4326); convert it with ST_Transform(geom, 4326)", srid)
 		}
-		_, text, _ = bytes.Cut(text, []byte(";"))
+		_, text, _ = strings.Cut(text, ";")
 	}
-	return area.WKT(text)
+	parts := strings.Count(text, "(") + strings.Count(strings.ToUpper(text), "EMPTY")
+	if strings.Count(text, ",") >= maxWKTPositions || parts > maxWKTParts {
+		return nil, fmt.Errorf("it has more than the limit of %d positions, or of %d lists in parentheses: "+
+			"give it as GeoJSON, which has higher limits, or simplify it, as with ST_SimplifyPreserveTopology", maxWKTPositions, maxWKTParts)
+	}
+	depth := 0
+	for _, r := range text {
+		switch r {
+		case '(':
+			depth++
+		case ')':
+			depth--
+		}
+		if depth > maxWKTDepth {
+			return nil, fmt.Errorf("it is nested deeper than the limit of %d parentheses", maxWKTDepth)
+		}
+	}
+	g, err := wkt.Unmarshal(strings.TrimSpace(text))
+	if err != nil {
+		return nil, err
+	}
+	return geojson.Marshal(g)
 }

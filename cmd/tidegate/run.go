@@ -51,10 +51,15 @@ const processMemory = 48 << 20
 // parkedRowMemory is the memory of a parked row, whose content is in the bucket.
 const parkedRowMemory = 1 << 10
 
-// limitMemory makes the garbage collector keep the heap near the budget. By default, garbage could grow to the size of
-// the live heap. If the operator has set GOMEMLIMIT, that applies instead.
+// limitMemory keeps the heap near the bridge's budget.
 func limitMemory(cfg *config.Config) {
+	keepHeapNear(cfg.Publish.MaxInFlightBytes + processMemory + int64(cfg.Park.MaxRows)*parkedRowMemory)
+}
+
+// keepHeapNear gives the garbage collector a limit in bytes. By default, garbage could grow to the size of the live heap.
+// If the operator has set GOMEMLIMIT, that applies instead.
+func keepHeapNear(size int64) {
 	if os.Getenv("GOMEMLIMIT") == "" {
-		debug.SetMemoryLimit(cfg.Publish.MaxInFlightBytes + processMemory + int64(cfg.Park.MaxRows)*parkedRowMemory)
+		debug.SetMemoryLimit(size)
 	}
 }
