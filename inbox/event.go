@@ -56,7 +56,7 @@ func newEvent(subject string, header nats.Header, data []byte, fallback string) 
 	e := &Event{Subject: subject, Header: decode(header), Data: data, raw: header, size: len(data) + len(subject)}
 	for name, values := range header {
 		for _, value := range values {
-			e.size += len(name) + len(value)
+			e.size += len(name) + len(value) + headerMemory
 		}
 	}
 
@@ -127,3 +127,6 @@ func hashed(s string) string {
 	sum := sha256.Sum256([]byte(s))
 	return "sha256:" + hex.EncodeToString(sum[:])
 }
+
+// headerMemory is what a header takes in the two maps of an Event, besides its text.
+const headerMemory = 160

@@ -1,6 +1,7 @@
 package inbox
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync"
@@ -203,6 +204,7 @@ func (q *queue) remove(l *lane) {
 	e.finished = true
 	q.count--
 	q.bytes -= e.size
+	q.keepOnlyPlace(e)
 	for len(q.unsaved) > 0 && q.unsaved[0].finished {
 		q.done = q.unsaved[0].streamPlace
 		q.unsaved[0] = nil
@@ -270,5 +272,14 @@ func (q *queue) released(l *lane, more bool) {
 	} else {
 		delete(q.releasing, l.aggregate)
 		q.releaseDue()
+	}
+}
+
+// keepOnlyPlace drops the body of a finished event. It may wait long behind an unfinished one, and no longer counts as bytes.
+func (q *queue) keepOnlyPlace(e *Event) {
+	i, found := slices.BinarySearchFunc(q.unsaved, e.seq, func(other *Event, seq uint64) int { return cmp.Compare(other.seq, seq) })
+	waits := found && i > 0
+	if waits && q.unsaved[i] == e {
+		q.unsaved[i] = &Event{streamPlace: e.streamPlace, finished: true}
 	}
 }

@@ -2,7 +2,10 @@ package inbox
 
 import (
 	"fmt"
+	"slices"
 	"testing"
+
+	"github.com/nats-io/nats.go"
 )
 
 func TestQueueIsBoundedByEventsAndBytes(t *testing.T) {
@@ -75,5 +78,33 @@ func TestEveryDueAggregateIsReleasedByOneWorker(t *testing.T) {
 	q.released(b, false)
 	if len(q.ready) != 2 || q.another() != fresh || q.another().aggregate != "c" {
 		t.Error("the held lane and the next aggregate do not follow")
+	}
+}
+
+func TestFinishedEventLeavesMemoryWhileAnEarlierOneIsUnfinished(t *testing.T) {
+	q := newQueue(streamPlace{}, 10)
+	for seq := uint64(1); seq <= 2; seq++ {
+		q.tryAdd(&Event{aggregate: fmt.Sprint(seq), Data: []byte("body"), streamPlace: streamPlace{seq: seq}})
+	}
+	first, second := <-q.ready, <-q.ready
+	q.finish(second)
+	if slices.ContainsFunc(q.unsaved, func(e *Event) bool { return e.finished && e.Data != nil }) {
+		t.Error("the queue keeps the body of a finished event")
+	}
+	if q.finish(first); q.position().seq != 2 {
+		t.Errorf("position %d, want 2", q.position().seq)
+	}
+}
+
+func TestShortHeadersFillTheQueueByTheirMemory(t *testing.T) {
+	header := nats.Header{}
+	for i := range 5000 {
+		header.Set(fmt.Sprint(i), "")
+	}
+	q, e := newQueue(streamPlace{}, 1000), newEvent("a", header, nil, "1")
+	for q.tryAdd(new(*e)) {
+	}
+	if q.count > 50 { // each takes about 1 MiB
+		t.Errorf("%d events fit", q.count)
 	}
 }

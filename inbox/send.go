@@ -25,6 +25,8 @@ type sender struct {
 	sending sync.Map
 	// lookingUp is held while the next parked event of an aggregate is read. Thousands may be due, and must leave connections to the rest.
 	lookingUp sync.Mutex
+	// parking is held while waiting events are stored, so that only one lane at a time has copies of its events in memory.
+	parking sync.Mutex
 
 	// leasedAt is when the last renewal of the lease began.
 	leasedAt atomic.Pointer[time.Time]
@@ -216,16 +218,33 @@ func (s *sender) parkWaiting(events []*Event, chosen func(*Event) bool) error {
 			seen[e.key] = true
 		}
 	}
-	if len(distinct) == 0 {
-		return nil
-	}
 
-	return s.retryStatement(distinct[0], func() error {
-		ctx, cancel := context.WithTimeout(s.handling, s.session.cfg.Timeout)
-		defer cancel()
-		_, err := s.session.parkAll(ctx, distinct, chosen)
-		return err
-	})
+	for len(distinct) > 0 {
+		part := firstBytes(distinct, batchBytes) // The statement takes several times their size.
+		distinct = distinct[len(part):]
+		err := s.retryStatement(part[0], func() error {
+			s.parking.Lock()
+			defer s.parking.Unlock()
+			ctx, cancel := context.WithTimeout(s.handling, s.session.cfg.Timeout)
+			defer cancel()
+			_, err := s.session.parkAll(ctx, part, chosen)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// firstBytes returns the first events, up to the one with which they reach a size.
+func firstBytes(events []*Event, size int) []*Event {
+	for i, e := range events {
+		if size -= e.size; size <= 0 {
+			return events[:i+1]
+		}
+	}
+	return events
 }
 
 // checkAll returns the keys of the events that must not be sent now: they are repeats, or wait behind parked events.

@@ -57,7 +57,9 @@ func parsePage(markup string) nodes {
 		if !isUnseen(n) {
 			open[len(open)-1].AppendChild(n)
 		}
-		if t.Type == html.StartTagToken && !isVoid(n) && (len(open) < maxDepth || len(open) == maxDepth && isUnseen(n)) {
+		opens := t.Type == html.StartTagToken && !isVoid(n)
+		hasRoom := len(open) < maxDepth || (len(open) == maxDepth && isUnseen(n))
+		if opens && hasRoom {
 			open = append(open, n)
 		}
 	}
