@@ -120,6 +120,10 @@ func Aggregate(ctx context.Context, src *source.Source, name string, bounds Boun
 	var t *tracing
 	var similar []string
 	for typ, id := range outboxsql.Readings(aggregate) {
+		if strings.Count(typ, "/") > maxTypeSlashes {
+			t.out.NotSearched = append(t.out.NotSearched, fmt.Sprintf("aggregate types with more than %d slashes", maxTypeSlashes))
+			break
+		}
 		t = &tracing{src: src, outboxes: outboxes, sql: sql, conn: conn, typ: typ, id: id, bounds: bounds, out: &History{Aggregate: name, Similar: similar}}
 		if err := t.trace(ctx); err != nil {
 			return nil, errorpolicy.ToExit(err)
@@ -138,6 +142,9 @@ func Aggregate(ctx context.Context, src *source.Source, name string, bounds Boun
 	t.follow(ctx, &consumers.Reader{Source: src, URLs: inboxes})
 	return t.out, errorpolicy.ToExit(ctx.Err())
 }
+
+// maxTypeSlashes bounds the searches for one name, because each of its slashes may be the one that ends the type.
+const maxTypeSlashes = 8
 
 // trace reads the tables, the slot, the parked rows and the streams. Events move in that order, so none slips through.
 // A table, bucket or stream that cannot be searched is listed in NotSearched, and is no error.
