@@ -141,21 +141,29 @@ func (s Store) DiscardedRows(ctx context.Context) (func(table, key string) bool,
 //
 // A key is a row's id, often followed by @ and its created_at. The time can change, as when its column gets another type. So a row also
 // matches an entry under a key that it may have had before. If the table's id record is damaged, those keys are not known, and the id alone
-// decides.
+// decides. So it does for a key that is too long to be stored.
 func (s Store) rowsIn(ctx context.Context, states ...parking.State) (func(table, key string) bool, error) {
 	rows, err := parking.List(ctx, s.conn, s.sourceName())
 	if err != nil {
 		return nil, errorpolicy.FromNATS(err)
 	}
 	keys := map[[2]string][]string{} // by table and id
+	longIDs := map[[2]string]bool{}  // by table and parking.DigestOfID
 	for _, row := range rows {
-		if row.Run == "" && slices.Contains(states, row.State) {
+		switch {
+		case row.Run != "" || !slices.Contains(states, row.State):
+		case row.LongID != "":
+			longIDs[[2]string{row.Table, row.LongID}] = true
+		default:
 			id, _, _ := strings.Cut(row.Key, "@")
 			keys[[2]string{row.Table, id}] = append(keys[[2]string{row.Table, id}], row.Key)
 		}
 	}
 	ids, err := s.ReadIDs(ctx)
 	return func(table, key string) bool {
+		if len(longIDs) > 0 && longIDs[[2]string{table, parking.DigestOfID([]byte(key))}] {
+			return true
+		}
 		id, _, _ := strings.Cut(key, "@") // the key of a row above publish.max_row may lack its created_at
 		as, damaged := ids.Of(table)
 		return slices.ContainsFunc(keys[[2]string{table, id}], func(parked string) bool {

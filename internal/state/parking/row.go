@@ -4,6 +4,7 @@
 package parking
 
 import (
+	"bytes"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
@@ -41,6 +42,8 @@ type Row struct {
 	Source, Table string
 	// Key comes from event.AppendKey. It is empty if the row has no id, or a very long one.
 	Key string
+	// LongID is the DigestOfID of a key that is too long for Key. It is empty in an entry that was stored without it.
+	LongID string
 	// Position is zero if the row was read from its table.
 	Position event.Position
 	// Run names a deliberate redelivery.
@@ -201,6 +204,7 @@ const (
 	headerReason      = "Tidegate-Reason"
 	headerTable       = "Tidegate-Table"
 	headerKey         = "Tidegate-Key"
+	headerLongID      = "Tidegate-Long-Id"
 	headerRun         = "Tidegate-Run"
 	headerAggregate   = "Tidegate-Aggregate"
 	headerHash        = "Tidegate-Hash"
@@ -267,6 +271,7 @@ func (r *Row) fillHeaders(m *event.Message) {
 	if len(r.Key) <= maxKey {
 		add(headerKey, r.Key)
 	}
+	add(headerLongID, r.LongID)
 	add(headerRun, r.Run)
 	add(event.HeaderLate, r.Late)
 	add(headerAggregate, r.Aggregate)
@@ -331,9 +336,18 @@ func short[T string | []byte](s T) string {
 func (r *Row) Describe(ev *event.Event) {
 	if len(ev.Key) <= maxKey {
 		r.Key = string(ev.Key)
+	} else {
+		r.LongID = DigestOfID(ev.Key)
 	}
 	r.ID, r.EventType = short(ev.ID), short(ev.EventType)
 	r.DescribeAggregate(ev)
+}
+
+// DigestOfID returns a hash of the id in a key, without its created_at.
+func DigestOfID(key []byte) string {
+	id, _, _ := bytes.Cut(key, []byte("@"))
+	sum := sha256.Sum256(id)
+	return hex.EncodeToString(sum[:16])
 }
 
 // DescribeAggregate is Describe for AggregateType and AggregateID.
@@ -390,6 +404,7 @@ func Read(source string, e *publish.Message) (r *Row, ok bool) {
 	r.RowIdentity, _ = strconv.ParseInt(get(headerRowIdentity), 10, 64)
 	r.Remapped, _ = strconv.ParseUint(get(headerRemapped), 10, 64)
 	r.Unmapped = get(headerUnmapped) != ""
+	r.LongID = get(headerLongID)
 	r.HasLeft = get(headerHasLeft) != ""
 	return r, true
 }
