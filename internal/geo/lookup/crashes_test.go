@@ -84,7 +84,7 @@ func TestRestartsDuringALookUpCostNoGeometry(t *testing.T) {
 
 	row, done := f.row("1", "1"), make(chan error, 1)
 	go func() { done <- f.lookup.Batch(t.Context(), []*lookup.Row{row}) }()
-	for _, mode := range []pgcluster.Mode{pgcluster.Immediate, pgcluster.Immediate, pgcluster.Fast} {
+	for _, mode := range []pgcluster.Mode{pgcluster.Immediate, pgcluster.Immediate, pgcluster.Immediate, pgcluster.Fast} {
 		testkit.Eventually(t, patience, func() bool {
 			return testkit.Value[bool](t, f.url, "SELECT count(*) > 0 FROM pg_stat_activity WHERE wait_event = 'PgSleep'")
 		}, "the look-up is running")
