@@ -2,7 +2,7 @@ package inbox
 
 import "testing"
 
-// The values are those of {partition:N} in docs/subjects.md.
+// The values are those of {partition:N} in docs/messages.md.
 func TestPartitionIsTheBridges(t *testing.T) {
 	for _, test := range []struct {
 		id      string

@@ -99,7 +99,7 @@ test-versions: servers ## run the protocol tests on every supported PostgreSQL a
 verify-large: servers ## verify two million rows with planted faults, and print the time and memory that it takes (ROWS=2000000)
 	VERIFY_ROWS=$(or $(ROWS),2000000) go test -count=1 -timeout 30m -v -run TestVerifyFindsEveryPlantedFault $(FLAGS) ./test/repair
 
-incidents: programs ## cause every incident in docs/incidents, and follow its guide
+incidents: programs ## cause every incident of the manual, and follow its guide
 	VERSIONS_DIR=$$(scripts/versions.sh) INCIDENTS=all $(GOTEST) -timeout 45m -parallel 8 -v $(FLAGS) ./test/incidents
 
 recoveries: programs ## cause every pair of incidents beside supervised bridges, and recover with tidegate recover alone (SEED=1 ONLY=wal-slot-lost AT_ONCE=10 PROGRAM=path; ONLY=past- SEEDS=20 UPGRADE_FROM=path for the drawn pasts); logs of failures go to bin/recoveries

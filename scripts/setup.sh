@@ -99,7 +99,7 @@ install_ruff() {
 	[ -x "$tools/ruff" ] || { say "ruff is missing: install it (pipx install ruff), or micromamba, and run this again" >&2; exit 1; }
 }
 
-# Debian's Django and SQLAlchemy are too old for docs/python.md. This puts those of conda-forge into bin/python, with a Python of their own.
+# Debian's Django and SQLAlchemy are too old for examples/python/README.md. This puts those of conda-forge into bin/python, with a Python of their own.
 install_orms() {
 	local target packages=(python=3.13 django=5.2 libgdal-core psycopg sqlalchemy=2.0 alembic=1.18)
 	target=$(cd "$(dirname "$0")/.." && pwd)/bin/python

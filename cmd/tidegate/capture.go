@@ -24,7 +24,7 @@ func (m *migrateCmd) newCaptureCmd() *cobra.Command {
 			"Without --columns, TABLE is a table of PostGIS features, and the rows go to public.feature_outbox. With --columns, they go to\n" +
 			"public.outbox, and the payload has exactly these columns.\n\n" +
 			"Run it as the owner of the table, or let a DBA run what --sql prints. It is safe to repeat: a second run replaces the options of the\n" +
-			"first, and writes the events that could not be written before. docs/capture.md says what is captured, and what it costs.",
+			"first, and writes the events that could not be written before. docs/tables.md#capture-triggers says what is captured, and what it costs.",
 		Example: "  tidegate migrate capture public.features --url URL\n" +
 			"  tidegate migrate capture public.orders --url URL --columns status,total --aggregate-type order\n" +
 			"  tidegate migrate capture public.orders --url URL --remove",

@@ -43,7 +43,7 @@ func (l *loader) checkDue(c *Config, path string, o Outbox) {
 	}
 	l.checkColumnName(path+"due", o.Due)
 	l.require(c.Polls(), path+"due", "needs polling: a slot publishes every row when it is committed",
-		"write source.kind: poll, or keep such rows in a second table until they are due (docs/recipes/due-later.md)")
+		"write source.kind: poll, or keep such rows in a second table until they are due (docs/producers.md#events-that-are-due-later)")
 	l.require(o.Due != cmp.Or(o.Published.Column, "published_at") && o.Due != o.Published.At, path+"due",
 		"is also the mark of published rows", "name the column with the time at which a row is to be published")
 	l.require(len(o.OrderBy) == 0 || o.OrderBy[0] == o.Due, path+"order_by", "does not begin with the column of "+path+"due",

@@ -1,4 +1,4 @@
-// Package recipes_test follows the guides in docs/recipes, and similar pages, with real servers. The code, the commands and the
+// Package recipes_test follows the recipes of the manual and the examples' walk-throughs with real servers. The code, the commands and the
 // configurations are those of the pages.
 package recipes_test
 
@@ -27,9 +27,10 @@ func TestMain(m *testing.M) { testkit.Main(m) }
 // page is a guide: the text below each heading.
 type page map[string]string
 
+// readPage reads a page by its path from the repository's root.
 func readPage(t *testing.T, name string) page {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join("..", "..", "docs", "recipes", name))
+	text, err := os.ReadFile(filepath.Join("..", "..", name))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -51,7 +51,7 @@ func CheckNoOtherSource(ctx context.Context, src *source.Source, sql *pgx.Conn, 
 			return &exitcode.Error{
 				Code: exitcode.Usage,
 				Err:  fmt.Errorf("poll %s as source %q: %s polls the same rows and keeps its state elsewhere, so each would get a part of the events", peer.Table, me.Source, &peer),
-				Hint: "correct postgres.url, or give each environment a database of its own: see docs/environments.md. " +
+				Hint: "correct postgres.url, or give each environment a database of its own: see docs/running.md#staging-and-production. " +
 					"Instances of one source need the same source.name and NATS account",
 			}
 		default:

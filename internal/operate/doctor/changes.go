@@ -111,7 +111,7 @@ func breaksOn18(ctx context.Context, sql *pgx.Conn, server *slot.Server, table, 
 
 	finding := found(Warn, "after an upgrade to PostgreSQL 18, the application's UPDATE and DELETE will fail because of generated column "+column,
 		step(Do, "nothing now. Right after the upgrade, before the application writes, run the SQL of tidegate init --sql, "+
-			"which gives publication %s publish_generated_columns = stored; see docs/incidents/major-upgrade.md", publication))
+			"which gives publication %s publish_generated_columns = stored; see docs/recovery.md#upgrade-postgresql", publication))
 	finding.Why = "the column is part of the replica identity, as all are with FULL, and PostgreSQL 18 requires that the publication sends it"
 	return one(finding.of(table))
 }

@@ -174,7 +174,7 @@ func tableChecks() []check {
 			checkRows,
 		},
 		{
-			"evidence", "whether up to 10,000 rows, the statistics or a foreign key [contradict the mapping](mapping.md#guesses-that-are-checked)",
+			"evidence", "whether up to 10,000 rows, the statistics or a foreign key [contradict the mapping](your-outbox.md#guesses-that-are-checked)",
 			"events would be reordered, skipped or deleted without an error",
 			[]need{sql, server},
 			checkEvidence,
@@ -246,7 +246,7 @@ func tableChecks() []check {
 			checkFollowing,
 		},
 		{
-			"changes", "whether each of `tables` can be published: key, replica identity, columns, privileges, row security, publication, some real geometries; generated columns that [PostgreSQL 18](incidents/major-upgrade.md#to-postgresql-18-or-later) will refuse",
+			"changes", "whether each of `tables` can be published: key, replica identity, columns, privileges, row security, publication, some real geometries; generated columns that [PostgreSQL 18](recovery.md#upgrade-postgresql) will refuse",
 			"the table's changes are not published",
 			[]need{withSlot(), sql, server},
 			checkChanges,
@@ -257,7 +257,7 @@ func tableChecks() []check {
 			checkSecrets,
 		},
 		{
-			"uncaptured", "whether changes that [capture triggers](capture.md) could not write to the outbox wait in `tidegate.uncaptured`", "no event about them is published",
+			"uncaptured", "whether changes that [capture triggers](tables.md#capture-triggers) could not write to the outbox wait in `tidegate.uncaptured`", "no event about them is published",
 			[]need{sql},
 			checkUncaptured,
 		},
@@ -267,7 +267,7 @@ func tableChecks() []check {
 			checkAnonymous,
 		},
 		{
-			"capture", "whether [capture triggers](capture.md) were dropped or disabled, write to the outbox of another table, or are outdated", "changes get no events, or wrong ones",
+			"capture", "whether [capture triggers](tables.md#capture-triggers) were dropped or disabled, write to the outbox of another table, or are outdated", "changes get no events, or wrong ones",
 			[]need{sql},
 			checkCapture,
 		},

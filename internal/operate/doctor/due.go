@@ -44,7 +44,7 @@ func unusedDue(ctx context.Context, sql *pgx.Conn, polls bool, outbox int, t *ou
 
 	fix := []Step{step(Do, "with source.kind: poll, set outboxes[%d].due to the column, and write it first in order_by", outbox)}
 	if !polls {
-		fix = append(fix, aside("or keep the slot, and keep such rows in a second table until they are due: docs/recipes/due-later.md"))
+		fix = append(fix, aside("or keep the slot, and keep such rows in a second table until they are due: docs/producers.md#events-that-are-due-later"))
 	}
 	return found(Warn, fmt.Sprintf("column %s looks like the time at which a row is due, but every row is published at once", column), fix...)
 }

@@ -231,7 +231,7 @@ func checkFailover(_ context.Context, f *Facts) []Finding {
 		return one(couldNotCheck("the standbys", f.databaseErr))
 	}
 
-	const guide = "docs/replay.md#a-failover-left-the-slot-behind"
+	const guide = "docs/recovery.md#a-failover-left-the-slot-behind"
 	ours := f.database.slot(f.slot.Slot)
 	names := f.database.settings["synchronized_standby_slots"]
 	if names != "" && (ours == nil || ours.Failover) {

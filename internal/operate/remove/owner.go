@@ -78,7 +78,7 @@ func (r *Removal) refuseOtherName(ctx context.Context) error {
 	}
 
 	const hint = "if that is not your NATS server, correct nats.url or nats.context, and look for a leftover TIDEGATE_NATS_URL. " +
-		"If both databases use that server, give this one its own source.name, stream and subjects: see docs/environments.md"
+		"If both databases use that server, give this one its own source.name, stream and subjects: see docs/running.md#staging-and-production"
 	return refusal(hint, "NATS at %s records that source %s belongs to %s, and this is database %q at %q",
 		r.natsServer(), r.Source, r.recordedOwner, r.here.Database, r.here.Address)
 }

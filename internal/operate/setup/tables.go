@@ -36,7 +36,7 @@ func noTable(p detect.Proposal) error {
 func (d *decision) addTables() error {
 	db := d.facts.Database
 	if len(db.Tables) > 0 && d.polls {
-		return usage("--table needs a replication slot, and this source is polled", "fill an outbox with triggers instead: see docs/capture.md")
+		return usage("--table needs a replication slot, and this source is polled", "fill an outbox with triggers instead: see docs/tables.md#capture-triggers")
 	}
 
 	for _, t := range d.tables {

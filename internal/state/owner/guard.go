@@ -84,7 +84,7 @@ func (e *RivalError) Error() string {
 }
 
 // Separate is the advice for a second environment.
-const Separate = "give it a source.name, streams and NATS credentials of its own: see docs/environments.md"
+const Separate = "give it a source.name, streams and NATS credentials of its own: see docs/running.md#staging-and-production"
 
 // Hint returns what to change.
 func (e *RivalError) Hint() string {

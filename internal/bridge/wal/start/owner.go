@@ -150,7 +150,7 @@ func (s *Starter) refuseSlot(ctx context.Context, sql *pgx.Conn, why string) err
 	return &exitcode.Error{
 		Code: exitcode.Usage,
 		Err:  fmt.Errorf("take slot %s: source %q has no checkpoint of it, and %s; two readers of a slot would each get a part of the events", s.slotName(), s.sourceName(), why),
-		Hint: "if the slot is another environment's, set another slot.name, or correct postgres.url: see docs/environments.md. " + wipedHint +
+		Hint: "if the slot is another environment's, set another slot.name, or correct postgres.url: see docs/running.md#staging-and-production. " + wipedHint +
 			". After a move to other NATS servers, stop the slot's reader, and run tidegate recover --yes --dismiss",
 	}
 }
