@@ -21,7 +21,7 @@ type page struct{ path, text string }
 func pages(t *testing.T) []page {
 	t.Helper()
 	var list []page
-	for _, pattern := range []string{"../*.md", "*.md", "decisions/*.md", "incidents/*.md", "recipes/*.md", "../examples/*.md", "../inbox/*.md", "../internal/*.md", "../deploy/helm/*.md", "../test/*.md"} {
+	for _, pattern := range []string{"../*.md", "*.md", "../examples/*.md", "../examples/*/README.md", "../inbox/*.md", "../internal/*.md", "../deploy/helm/*.md", "../test/*.md"} {
 		files, err := filepath.Glob(pattern)
 		if err != nil {
 			t.Fatal(err)
@@ -34,6 +34,43 @@ func pages(t *testing.T) []page {
 		t.Fatalf("found only %d pages", len(list))
 	}
 	return list
+}
+
+// TestTheManualHasThesePages makes a new page a decision. CONTRIBUTING.md says where most new facts belong instead.
+func TestTheManualHasThesePages(t *testing.T) {
+	want := strings.Fields(`README alerts architecture benchmarks commands comparison concepts configuration consumers deliver deploy development
+		doctor getting-started guarantees high-availability maintenance maps messages metrics monitoring operations polling producers providers
+		recovery running security tables tenants tutorial upgrade your-outbox`)
+	entries, err := os.ReadDir(".")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var got []string
+	for _, entry := range entries {
+		if name, isPage := strings.CutSuffix(entry.Name(), ".md"); isPage {
+			got = append(got, name)
+		}
+		if entry.IsDir() && !slices.Contains([]string{"images", "testdata"}, entry.Name()) {
+			t.Errorf("the manual has the folder %s", entry.Name())
+		}
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("the manual has the pages\n%s, want\n%s", got, want)
+	}
+}
+
+// TestEveryPictureIsShown finds a picture that has lost its page.
+func TestEveryPictureIsShown(t *testing.T) {
+	pictures, err := filepath.Glob("images/*")
+	if err != nil || len(pictures) == 0 {
+		t.Fatalf("found %d pictures: %v", len(pictures), err)
+	}
+	all := pages(t)
+	for _, picture := range pictures {
+		if !slices.ContainsFunc(all, func(p page) bool { return strings.Contains(p.text, picture+")") }) {
+			t.Errorf("no page shows %s", picture)
+		}
+	}
 }
 
 // pagesOfThePresent leaves out the changelog, which names what was removed.
@@ -303,8 +340,8 @@ func TestExitCodesAreExplained(t *testing.T) {
 	}
 }
 
-// TestLinksOfTheProductWork checks the pages and sections that messages, alerts, dashboards and units refer to. The last release links to
-// today's pages too: testdata/released-links.txt lists its links.
+// TestLinksOfTheProductWork checks the pages and sections that messages, alerts, dashboards and units refer to. The alert rules of the last
+// release link to today's runbooks too: testdata/released-links.txt lists those links.
 func TestLinksOfTheProductWork(t *testing.T) {
 	reference := regexp.MustCompile(`\bdocs/([a-z0-9/.-]+\.md)(?:#([\w-]+)|, \\"([^"\\]+))?`)
 	source := regexp.MustCompile(`\.(go|sql|ya?ml|json|tsx?|service|timer|tmpl|txt)$`)

@@ -144,8 +144,8 @@ routine: programs ## make everyday changes beside a writer, and check that they 
 
 faults: faults-each faults-commands ## inject faults with a slot and with polling, and count lost events (ROUNDS=3 SEED=; ROUNDS=1 is much shorter)
 
-# A run of all faults writes this page, unless the name is empty.
-FAULTS_DOC := $(CURDIR)/docs/faults.md
+# A run of all faults writes this report.
+FAULTS_DOC := $(CURDIR)/bin/faults.md
 
 # With one round the faults are smaller, so more of them run at once.
 faults-each: programs
