@@ -16,7 +16,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
-// brand is a provider whose manual has a rule about roles, passwords or user names. providers.md links to each.
+// brand is a provider whose manual has a rule about roles, passwords or user names.
 type brand string
 
 const (

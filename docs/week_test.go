@@ -213,9 +213,10 @@ func (w *week) startAfresh() {
 	w.provide("SET LOCAL ROLE " + w.owner + "; DROP TABLE outbox, feature_outbox, features;" + w.tables())
 	w.write("0")
 
-	for _, line := range commandsUnder(w.t, w.page, "Start afresh in development", 3) {
-		w.do(line)
-	}
+	const reset = `tidegate remove --reset --admin-url "$ADMIN_URL"`
+	w.do(reset)
+	w.do(reset + " --yes app --force")
+	w.do("tidegate run")
 	w.write("0")
 	w.audit()
 
