@@ -31,7 +31,7 @@ func TestEveryProblemAndRestrictionFiresAnAlert(t *testing.T) {
 
 	// Each state is a source of its own, so one evaluation of the rules serves all.
 	var input, questions []object
-	runbook := read(t, runbooks) + read(t, "docs/incidents/bridge-stuck.md")
+	runbook := read(t, runbooks) + read(t, "docs/operations.md")
 	for i, s := range healthStates(t) {
 		metric, name := s.exported(t)
 		job := fmt.Sprintf("%s-%s-%d", metric, name, i)

@@ -127,7 +127,7 @@ func TestConsoleWorksBehindNginx(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	manual, err := os.ReadFile("docs/console.md")
+	manual, err := os.ReadFile("docs/monitoring.md")
 	if err != nil {
 		t.Fatal(err)
 	}
