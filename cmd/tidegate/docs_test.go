@@ -159,14 +159,16 @@ func TestHelpOfOtherRepairsPointsToRecoverFirst(t *testing.T) {
 	}
 }
 
-func TestRecoveryPageOpensWithTheTableOfRepairs(t *testing.T) {
+func TestRecoveryPageOpensWithRecoverAndComparesTheOtherRepairs(t *testing.T) {
 	page, err := os.ReadFile("../../docs/recovery.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	_, sections, _ := strings.Cut(string(page), "\n## ")
 	first, _, _ := strings.Cut(sections, "\n## ")
-	wantAll(t, first, []string{"Which command repairs what\n", "**Use [`tidegate recover`]", "| [`replay --redeliver`]", "| [`verify --repair`]", "| [`accept`]"})
+	wantAll(t, first, []string{"Recover\n", "\ntidegate recover --yes\n"})
+	_, repairs, _ := strings.Cut(sections, "\n## Which command repairs what\n")
+	wantAll(t, repairs, []string{"**Use [`tidegate recover`]", "| [`replay --redeliver`]", "| [`verify --repair`]", "| [`accept`]"})
 }
 
 var manFolder = flag.String("man", "", "write the man pages into this folder")

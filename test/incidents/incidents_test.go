@@ -1,4 +1,4 @@
-// Package incidents_test follows docs/replay.md and each guide in docs/incidents on an installation that is broken in that way. It checks that the
+// Package incidents_test follows each incident of docs/recovery.md and docs/operations.md on an installation that is broken in that way. It checks that the
 // symptoms on the page appear, runs the page's own commands, and then compares everything that was committed with everything that
 // is stored.
 package incidents_test

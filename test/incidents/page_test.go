@@ -1,7 +1,6 @@
 package incidents_test
 
 import (
-	"cmp"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -10,7 +9,7 @@ import (
 	"testing"
 )
 
-const pagesDir = "../../docs/incidents"
+const pagesDir = "../../docs"
 
 // page is an incident guide: the symptoms that it shows, and its commands in order.
 type page struct {
@@ -30,41 +29,37 @@ var (
 	exitCode = regexp.MustCompile(`#.*\bexit code (\d)`)
 )
 
-// guide says where the manual treats an incident. symptoms and steps are headings in the file; "" is the whole file.
-type guide struct{ file, symptoms, steps string }
+// guide says where the manual treats an incident.
+type guide struct{ file, heading string }
 
 const (
-	replayPage = "../replay.md"
-	natsPage   = "nats-lost-messages.md"
+	recoveryPage   = "recovery.md"
+	operationsPage = "operations.md"
 )
 
-// sharedGuides lists the incidents that share a page with others.
-var sharedGuides = map[string]guide{
-	"slot-lost":             {replayPage, "### The slot is lost", "## Recover"},
-	"slot-dropped":          {replayPage, "### The slot was dropped", "## Recover"},
-	"failover-without-slot": {replayPage, "### A failover left the slot behind", "## Recover"},
-	"failover":              inSection("failover.md", "## The bridge continues"),
-	"failover-behind":       inSection("failover.md", "## The promoted standby was behind"),
-	"stream-deleted":        inSection(natsPage, "## The stream was deleted"),
-	"stream-purged":         inSection(natsPage, "## The stream was purged"),
-	"nats-restored":         inSection(natsPage, "## NATS was restored from a backup"),
+var guides = map[string]guide{
+	"slot-lost":             {recoveryPage, "### The slot is lost"},
+	"slot-dropped":          {recoveryPage, "### The slot was dropped"},
+	"failover":              {recoveryPage, "### A failover that the bridge survives"},
+	"failover-without-slot": {recoveryPage, "### A failover left the slot behind"},
+	"failover-behind":       {recoveryPage, "### The promoted standby was behind"},
+	"postgres-restored":     {recoveryPage, "### PostgreSQL was restored from a backup"},
+	"publication-altered":   {recoveryPage, "### The publication was altered"},
+	"stream-deleted":        {recoveryPage, "### A stream was deleted"},
+	"stream-purged":         {recoveryPage, "### A stream was purged"},
+	"nats-restored":         {recoveryPage, "### NATS was restored or wiped"},
+	"major-upgrade":         {recoveryPage, "### Upgrade PostgreSQL"},
+	"blue-green":            {recoveryPage, "### Switch from blue to green"},
+	"wal-filling":           {operationsPage, "## WAL is filling the disk"},
+	"bridge-stuck":          {operationsPage, "## The bridge is stuck"},
 }
 
-func inSection(file, heading string) guide { return guide{file, heading, heading} }
-
-func guideOf(name string) guide {
-	return cmp.Or(sharedGuides[name], guide{file: name + ".md"})
-}
-
-// readSection returns the text under a heading, with its subsections, or the whole file if heading is empty.
+// readSection returns the text under a heading, with its subsections.
 func readSection(t *testing.T, file, heading string) string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(pagesDir, file))
 	if err != nil {
 		t.Fatal(err)
-	}
-	if heading == "" {
-		return string(text)
 	}
 	_, rest, found := strings.Cut(string(text), "\n"+heading+"\n")
 	if !found {
@@ -77,13 +72,15 @@ func readSection(t *testing.T, file, heading string) string {
 // readPage reads the guide of an incident. If it refers to the common recovery and has no commands of its own, it gets those.
 func readPage(t *testing.T, name string) page {
 	t.Helper()
-	g := guideOf(name)
-	steps := readSection(t, g.file, g.steps)
-	p := parsePage(t, name, steps)
-	if len(p.commands) == 0 && strings.Contains(steps, "(README.md#run-the-recovery)") {
-		p = parsePage(t, name, readSection(t, "README.md", "## Run the recovery"))
+	g, found := guides[name]
+	if !found {
+		t.Fatalf("%s has no guide", name)
 	}
-	p.symptoms = parsePage(t, name, readSection(t, g.file, g.symptoms)).symptoms
+	section := readSection(t, g.file, g.heading)
+	p := parsePage(t, name, section)
+	if len(p.commands) == 0 && strings.Contains(section, "(#recover)") {
+		p.commands = parsePage(t, name, readSection(t, recoveryPage, "## Recover")).commands
+	}
 	if len(p.symptoms) == 0 || len(p.commands) == 0 {
 		t.Fatalf("page %s has no symptoms or no commands", name)
 	}
@@ -124,25 +121,24 @@ func shows(text, line string) bool {
 	return regexp.MustCompile(strings.Join(parts, ".*")).MatchString(text)
 }
 
-// TestEveryGuideIsTestedAndInTheIndex checks that every guide is in the index, and is followed by a test.
-func TestEveryGuideIsTestedAndInTheIndex(t *testing.T) {
-	files, err := filepath.Glob(filepath.Join(pagesDir, "*.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	index := readSection(t, "README.md", "")
-	run := map[string]bool{}
+func TestEveryIncidentOfTheManualIsRun(t *testing.T) {
+	run := map[guide]bool{}
 	for _, i := range incidents {
 		readPage(t, i.page)
-		file := guideOf(i.page).file
-		run[file] = true
-		if !strings.Contains(index, "("+file+")") {
-			t.Errorf("%s is not in the index", file)
+		run[guides[i.page]] = true
+	}
+	for name, g := range guides {
+		if !run[g] {
+			t.Errorf("%s is not run", name)
 		}
 	}
-	for _, file := range files {
-		if name := filepath.Base(file); !run[name] && name != "README.md" {
-			t.Errorf("%s is not run", name)
+
+	subheading := regexp.MustCompile(`(?m)^### .*`)
+	for _, section := range []string{"## Incidents", "## Planned changes"} {
+		for _, heading := range subheading.FindAllString(readSection(t, recoveryPage, section), -1) {
+			if !run[guide{recoveryPage, heading}] {
+				t.Errorf("%q of %s is not run", heading, recoveryPage)
+			}
 		}
 	}
 }

@@ -16,7 +16,7 @@ func TestGuideSendsATimeRangeAgain(t *testing.T) {
 	s.writer.End()
 	testkit.Exec(t, s.URL, `INSERT INTO outbox (aggregate_type, aggregate_id, event_type, created_at)
 		SELECT 'order', age, 'e', now() - age::interval FROM unnest('{73h,71h,49h,47h}'::text[]) age`)
-	s.follow(parsePage(t, "replay", readSection(t, replayPage, "## Send a time range again")))
+	s.follow(parsePage(t, "replay", readSection(t, recoveryPage, "## Send events again")))
 
 	messages, err := audit.Messages(t.Context(), s.JS, env.Stream)
 	if err != nil {

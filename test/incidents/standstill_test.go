@@ -26,7 +26,7 @@ func fillWAL(s *system) {
 	}, "less than 20%% of the WAL limit is left")
 }
 
-// fillIn replaces the placeholders of wal-filling.md as that page says. previous is the output of the command before.
+// fillIn replaces the placeholders of the guide wal-filling as it says. previous is the output of the command before.
 func fillIn(line, previous string) string {
 	firstPID := strings.TrimSpace(regexp.MustCompile(`(?m)^ *\d+ `).FindString(previous))
 	return strings.NewReplacer("(PID)", "("+firstPID+")", "NEW_LIMIT", "20GB").Replace(line)

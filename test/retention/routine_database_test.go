@@ -221,7 +221,7 @@ func (r *routine) renameDatabase() {
 	}
 }
 
-// upgradePostgres follows docs/incidents/major-upgrade.md.
+// upgradePostgres follows docs/recovery.md#upgrade-postgresql, except that the bridge stops first.
 func (r *routine) upgradePostgres() {
 	r.withoutWrites(func() {
 		r.awaitSettled()
