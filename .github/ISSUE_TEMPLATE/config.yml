@@ -1,8 +1,8 @@
 blank_issues_enabled: true # SECURITY.md may ask for an issue without details
 contact_links:
-  - name: Incident guides
+  - name: Recovery
     url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/recovery.md
-    about: What to do now about a full disk, a lost slot, a failover or a restore.
+    about: What to do now about a lost slot, a failover or a restore.
   - name: Security policy
     url: https://github.com/tidegate-cdc/tidegate/blob/main/SECURITY.md
     about: Report a vulnerability in private, not in an issue.
