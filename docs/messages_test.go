@@ -54,7 +54,7 @@ func plain(cell string) string {
 }
 
 func TestTokensAreAsDocumented(t *testing.T) {
-	for _, row := range rows(t, "subjects.md", "| Value | Token |") {
+	for _, row := range rows(t, "messages.md", "| Value | Token |") {
 		if got := string(router.AppendToken(nil, []byte(row[0]))); got != row[1] {
 			t.Errorf("%q becomes %q, documented as %q", row[0], got, row[1])
 		}
@@ -70,7 +70,7 @@ func TestHeaderValuesAreAsDocumented(t *testing.T) {
 }
 
 func TestPartitionsAreAsDocumented(t *testing.T) {
-	for _, row := range rows(t, "subjects.md", "| Aggregate id | `{partition:16}` |") {
+	for _, row := range rows(t, "messages.md", "| Aggregate id | `{partition:16}` |") {
 		m := publish(t, &event.Table{Name: "public.outbox", Kind: event.KindEvent}, "{partition:16}", &event.Event{AggregateID: []byte(row[0])}, nil)
 		if m.Subject != row[1] {
 			t.Errorf("%q is in partition %s, documented as %s", row[0], m.Subject, row[1])

@@ -12,7 +12,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/outbox"
 )
 
-// The table is that of docs/recipes/binary.md. The events are written before and after the first start.
+// The table is that of "Binary payloads" in docs/producers.md. The events are written before and after the first start.
 func TestBinaryPayloadsAndOwnCloudEventsHeadersArriveUnchanged(t *testing.T) {
 	const protobuf = "application/protobuf"
 	everyByte := make([]byte, 256)
@@ -38,7 +38,7 @@ func TestBinaryPayloadsAndOwnCloudEventsHeadersArriveUnchanged(t *testing.T) {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()
 			s := newEmptySystem(t)
-			testkit.Exec(t, s.url, regexp.MustCompile(`(?s)CREATE TABLE binary_outbox.*?\);\n`).FindString(read(t, "../../docs/recipes/binary.md")))
+			testkit.Exec(t, s.url, regexp.MustCompile(`(?s)CREATE TABLE binary_outbox.*?\);\n`).FindString(read(t, "../../docs/producers.md")))
 			write := func(first int) {
 				var events []outbox.Event
 				for i, c := range cases {

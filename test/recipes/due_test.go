@@ -10,10 +10,10 @@ import (
 	"github.com/tidegate-cdc/tidegate/migrations"
 )
 
-// The steps of docs/recipes/due-later.md, while rows fall due in the reverse order of their inserts.
+// The steps of "Events that are due later" in docs/producers.md, while rows fall due in the reverse order of their inserts.
 func TestSecondTableHoldsEventsUntilTheyAreDue(t *testing.T) {
 	t.Parallel()
-	page, server, url := readPage(t, "due-later.md"), testkit.NATS(t), testkit.Postgres(t).PlainDatabase(t)
+	page, server, url := readPage(t, "docs/producers.md"), testkit.NATS(t), testkit.Postgres(t).PlainDatabase(t)
 	if _, err := migrations.Up(t.Context(), url, migrations.Options{}); err != nil {
 		t.Fatal(err)
 	}

@@ -81,7 +81,7 @@ var tableChanges = []tableChange{
 	},
 }
 
-// orm follows "Change a table" in docs/python.md. Its models are the outboxes plain, bare, stamped and later.
+// orm follows "Change a table" in examples/python/README.md. Its models are the outboxes plain, bare, stamped and later.
 type orm interface {
 	// declare gives a model the field that a row of the page's table has for this ORM.
 	declare(table, column string, cells []string)

@@ -20,7 +20,7 @@ const oldRowsMigration = "places/migrations/0002_old_rows.py"
 
 // make lint checks the files of examples/python.
 func TestPythonPageShowsTheExample(t *testing.T) {
-	for name, text := range readPage(t, "../python.md").files() {
+	for name, text := range readPage(t, "examples/python/README.md").files() {
 		if strings.HasPrefix(name, "config/") || name == oldRowsMigration { // these depend on what Django generates
 			continue
 		}
@@ -34,7 +34,7 @@ func TestPythonPageShowsTheExample(t *testing.T) {
 	}
 }
 
-// The files and commands of docs/python.md, on a server that asks for passwords. Only the addresses differ.
+// The files and commands of examples/python/README.md, on a server that asks for passwords. Only the addresses differ.
 func TestDjangoPageWorksAsPrinted(t *testing.T) {
 	t.Parallel()
 	p := newPythonProject(t)
@@ -105,7 +105,7 @@ tidegate init --sql | psql -q -v ON_ERROR_STOP=1 "$DATABASE_URL"`)
 	}
 }
 
-// pythonProject is the folder of a reader of docs/python.md, with servers of its own.
+// pythonProject is the folder of a reader of examples/python/README.md, with servers of its own.
 type pythonProject struct {
 	*shell
 	page page // with the addresses of these servers
@@ -126,7 +126,7 @@ func newPythonProject(t *testing.T) *pythonProject {
 
 	pg := testkit.Postgres(t, testkit.Password("hunter2"))
 	testkit.Exec(t, pg.URL("postgres"), "CREATE DATABASE app")
-	p := &pythonProject{page: readPage(t, "../python.md"), url: pg.URL("app"), nats: testkit.NATS(t)}
+	p := &pythonProject{page: readPage(t, "examples/python/README.md"), url: pg.URL("app"), nats: testkit.NATS(t)}
 
 	free, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {

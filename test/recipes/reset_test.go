@@ -77,7 +77,7 @@ func (p project) resetTable() {
 
 // reset runs the command of the manual.
 func (p project) reset() string {
-	command := readPage(p.t, "../development.md").block(p.t, "Start afresh", "sh")
+	command := readPage(p.t, "docs/development.md").block(p.t, "Start afresh", "sh")
 	return p.run(strings.Replace(command, "--yes app", "--yes "+p.name, 1))
 }
 

@@ -62,7 +62,7 @@ func readExample(t *testing.T, name string) string {
 
 // make lint checks the files of examples/drizzle, and its lock file pins the packages.
 func TestTypeScriptPageShowsTheExample(t *testing.T) {
-	page := readPage(t, "../typescript.md")
+	page := readPage(t, "examples/typescript/README.md")
 	for name, text := range page.files() {
 		if strings.HasSuffix(name, ".ts") && text != readExample(t, name) {
 			t.Errorf("the page's %s differs from the example's", name)
@@ -85,7 +85,7 @@ func TestTypeScriptPageShowsTheExample(t *testing.T) {
 
 var npmInstall = regexp.MustCompile(`(?m)^npm install(?: --save-dev)? (.*)$`)
 
-// The files and commands of docs/typescript.md, on a server that asks for passwords. Only the addresses differ, and npm ci installs the packages.
+// The files and commands of examples/typescript/README.md, on a server that asks for passwords. Only the addresses differ, and npm ci installs the packages.
 func TestTypeScriptPageWorksAsPrinted(t *testing.T) {
 	t.Parallel()
 	page, sh, url := prepareTypeScript(t)
@@ -149,7 +149,7 @@ func prepareTypeScript(t *testing.T) (p page, sh *shell, url string) {
 	_, port, _ := strings.Cut(free.Addr().String(), ":")
 	database := fmt.Sprintf("127.0.0.1:%d", testkit.Connect(t, url).Config().Port)
 	addresses := strings.NewReplacer("127.0.0.1:5432", database, "127.0.0.1:4222", server.Address(), "8080", port)
-	p = readPage(t, "../typescript.md")
+	p = readPage(t, "examples/typescript/README.md")
 	for heading, text := range p {
 		p[heading] = addresses.Replace(text)
 	}
