@@ -24,7 +24,7 @@ const (
 		VALUES ('order', $1::int::text, 'Changed', $2, '{}')`
 )
 
-// The steps of docs/recipes/all-history.md. The first events have left the stream, the next are in the copy and in the stream, and the last
+// The steps for all history in docs/consumers.md. The first events have left the stream, the next are in the copy and in the stream, and the last
 // are only in the stream. The consumer billing reads production all the time.
 func TestANewConsumerGetsAllHistoryInOrder(t *testing.T) {
 	t.Parallel()
@@ -37,7 +37,7 @@ func TestANewConsumerGetsAllHistoryInOrder(t *testing.T) {
 }
 
 func followAllHistory(t *testing.T, kind string) {
-	page, pg := readPage(t, "all-history.md"), testkit.Postgres(t)
+	page, pg := readPage(t, "docs/consumers.md"), testkit.Postgres(t)
 	url, server := pg.PlainDatabase(t), testkit.NATS(t)
 	scratchURL, scratch := pg.PlainDatabase(t), testkit.NATS(t)
 	if _, err := migrations.Up(t.Context(), url, migrations.Options{}); err != nil {
