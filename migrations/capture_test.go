@@ -62,7 +62,7 @@ func (c *captureTest) create(o migrations.Capture) *migrations.Captured {
 	return r
 }
 
-// copyTriggers copies the capture triggers of a table to one of its partitions, as docs/capture.md describes.
+// copyTriggers copies the capture triggers of a table to one of its partitions, as docs/tables.md describes.
 func (c *captureTest) copyTriggers(table, partition string) {
 	c.Helper()
 	for _, trigger := range testkit.Column[string](c, c.url, `SELECT replace(pg_get_triggerdef(oid), ' ON public.`+table+` ', ' ON public.`+partition+` ')
@@ -356,7 +356,7 @@ removed {1,1} {"total": 6}
 created {1,2} {"total": 6}
 removed {1,2} {"total": 6}`)
 
-	// Statements on a partition itself are captured only if it has the same triggers: see docs/capture.md.
+	// Statements on a partition itself are captured only if it has the same triggers: see docs/tables.md.
 	c.exec("INSERT INTO orders_2 VALUES (1, 2, 5)")
 	c.want(c.events(), "")
 	c.copyTriggers("orders", "orders_2")
@@ -492,17 +492,29 @@ func TestTableOwnersCanCaptureTheirTables(t *testing.T) {
 	}
 }
 
-// TestSQLInCaptureDocumentationWorks runs the SQL of docs/capture.md from top to bottom.
+// TestSQLInCaptureDocumentationWorks runs the SQL for features in docs/tables.md, and uses the settings that the page names.
 func TestSQLInCaptureDocumentationWorks(t *testing.T) {
-	page, err := os.ReadFile("../docs/capture.md")
+	page, err := os.ReadFile("../docs/tables.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	c := newCaptureTest(t)
 	c.create(migrations.Capture{Table: "public.features"})
-	for _, block := range regexp.MustCompile("(?s)```sql\n(.*?)```").FindAllStringSubmatch(string(page), -1) {
+	_, section, _ := strings.Cut(string(page), "\n### Capture a table of features\n")
+	section, _, _ = strings.Cut(section, "\n#")
+	for _, block := range regexp.MustCompile("(?s)```sql\n(.*?)```").FindAllStringSubmatch(section, -1) {
 		c.exec(block[1])
 	}
+	c.exec(`BEGIN;
+		SET LOCAL tidegate.announced = 'public.features';
+		INSERT INTO features (id) VALUES (43);
+		INSERT INTO feature_outbox (feature_id, feature_version, event_type) VALUES (43, 1, 'surveyed');
+		SET LOCAL tidegate.announced = '';
+		COMMIT`)
+	c.exec(`BEGIN;
+		SET LOCAL tidegate.event_type = 'moved';
+		UPDATE features SET geom = ST_SetSRID(ST_MakePoint(13.42, 52.52), 4326), version = version + 1 WHERE id = 43;
+		COMMIT`)
 	c.want(c.features(), `created 42 1
 changed 42 2 {4326,13.404954,52.520008}
 removed 42 3 {4326,13.41,52.52}

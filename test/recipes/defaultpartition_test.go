@@ -85,7 +85,7 @@ func (s crowded) move() int {
 	day := testkit.Value[time.Time](s.t, s.URL, "SELECT coalesce(min(created_at), now()) FROM outbox").UTC()
 	suffix := day.Format("20060102")
 	dates := strings.NewReplacer("FIRST_DAY", day.Format(time.DateOnly), "NEXT_DAY", day.AddDate(0, 0, 1).Format(time.DateOnly), "YYYYMMDD", suffix)
-	page{heading: dates.Replace(readPage(s.t, "../maintenance.md")[heading])}.run(s.t, s.Owner, heading)
+	page{heading: dates.Replace(readPage(s.t, "docs/maintenance.md")[heading])}.run(s.t, s.Owner, heading)
 	return testkit.Value[int](s.t, s.URL, "SELECT count(*) FROM outbox_p"+suffix)
 }
 

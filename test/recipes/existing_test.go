@@ -20,10 +20,10 @@ outboxes: [{table: public.outbox, subject: "outbox.{aggregate_type}.{aggregate_i
 nats: {url: "{{.NATS}}"}
 `
 
-// The steps of docs/recipes/existing-table.md, while an application writes that does not use the outbox.
+// The steps for capture triggers in docs/tables.md, while an application writes that does not use the outbox.
 func TestCapturedEventsReproduceTheTable(t *testing.T) {
 	t.Parallel()
-	tidegate, page := testkit.Binary(t), readPage(t, "existing-table.md")
+	tidegate, page := testkit.Binary(t), readPage(t, "docs/tables.md")
 	pg, server := testkit.Postgres(t), testkit.NATS(t)
 	url := pg.PlainDatabase(t)
 	testkit.Exec(t, url, "CREATE TABLE orders (id int PRIMARY KEY, version int NOT NULL)")
