@@ -8,7 +8,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/config"
 )
 
-const page = "../../docs/mapping.md"
+const page = "../../docs/your-outbox.md"
 
 // checkPage compares a framework's row on the page with the configuration that init has written.
 func (s *system) checkPage(sh shape) {

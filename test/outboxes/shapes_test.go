@@ -4,7 +4,7 @@ package outboxes_test
 // or one value for all. A header with an empty value must be absent. A body that ends in … goes on.
 type shape struct {
 	file  string
-	name  string // in docs/mapping.md
+	name  string // in docs/your-outbox.md
 	table string
 	// ids, keys and subjects are those of the rows that are published. Rows with the same key are one aggregate.
 	ids, keys, subjects string

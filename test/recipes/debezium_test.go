@@ -174,13 +174,13 @@ CREATE TABLE outboxevent (id uuid PRIMARY KEY, aggregatetype varchar(255) NOT NU
 	type varchar(255) NOT NULL, payload jsonb);
 CREATE TABLE orders (id int PRIMARY KEY, version int NOT NULL);`
 
-// The steps of docs/recipes/debezium.md, under continuous writes, while Debezium is behind.
+// The steps of "Replace Debezium" in docs/your-outbox.md, under continuous writes, while Debezium is behind.
 func TestCutoverFromDebeziumNeitherLosesNorDuplicatesEvents(t *testing.T) {
 	testkit.Long(t)
 	tidegate := testkit.Binary(t)
 	for _, publication := range []string{"FOR TABLE outboxevent", "FOR ALL TABLES"} {
 		t.Run(publication, func(t *testing.T) {
-			page := readPage(t, "debezium.md")
+			page := readPage(t, "docs/your-outbox.md")
 			pg, server := testkit.Postgres(t), testkit.NATS(t)
 			url := pg.PlainDatabase(t)
 			js := server.JetStream(t)
@@ -198,7 +198,7 @@ func TestCutoverFromDebeziumNeitherLosesNorDuplicatesEvents(t *testing.T) {
 				d, stop = startDebezium(t, url, js, d.last)
 			}
 
-			page.run(t, url, "1. Prepare")
+			page.run(t, url, "1. Create a slot for tidegate")
 			before, after := w.begin(t, 1000), w.begin(t, 1001) // write their events before the handover and after it
 			before.write(t)
 			d.behind.Lock()
@@ -218,7 +218,7 @@ func TestCutoverFromDebeziumNeitherLosesNorDuplicatesEvents(t *testing.T) {
 			stop()
 
 			role := leastprivilege.New(t, pg, url)
-			config := page.config(t, "3. Start tidegate", role.URL, server.URL())
+			config := page.config(t, "3. Start the bridge", role.URL, server.URL())
 			role.Grant(t, config, nil)
 			if code, out := tidegate.Run(t, time.Minute, testkit.Call{Args: []string{"doctor"}, Config: config}); code != 0 {
 				t.Errorf("doctor ended with %d: %s", code, out)

@@ -11,7 +11,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/migrations"
 )
 
-// The recipe of docs/grow.md, from a bridge with one stream. Then a stream's leader and the bridge are killed while the
+// The recipe of docs/running.md, from a bridge with one stream. Then a stream's leader and the bridge are killed while the
 // application writes.
 func TestOutboxOverSeveralStreamsSurvivesKills(t *testing.T) {
 	testkit.Long(t)
@@ -22,7 +22,7 @@ func TestOutboxOverSeveralStreamsSurvivesKills(t *testing.T) {
 		insert  = `INSERT INTO %s (aggregate_type, aggregate_id, event_type, aggregate_version)
 			VALUES ('order', $1::int::text, 'changed', $2)`
 	)
-	page := readPage(t, "../grow.md")
+	page := readPage(t, "docs/running.md")
 	cluster := testkit.StartNATSCluster(t)
 	js := cluster.JetStream(t)
 	pg := testkit.Postgres(t)

@@ -69,7 +69,7 @@ CREATE TABLE orders (id int PRIMARY KEY, version int NOT NULL);`
 // The steps of "Take over" in docs/your-outbox.md, under continuous writes.
 func TestCutoverFromACustomRelayNeitherLosesNorDuplicatesEvents(t *testing.T) {
 	testkit.Long(t)
-	tidegate, page := testkit.Binary(t), readPage(t, "../your-outbox.md")
+	tidegate, page := testkit.Binary(t), readPage(t, "docs/your-outbox.md")
 	pg, server := testkit.Postgres(t), testkit.NATS(t)
 	url := pg.PlainDatabase(t)
 	js := server.JetStream(t)

@@ -51,7 +51,7 @@ func withBothKinds(t *testing.T, test func(*testing.T, *tenants)) {
 			t.Parallel()
 			pg, nats := testkit.Postgres(t), testkit.NATS(t)
 			superuser := pg.PlainDatabase(t)
-			o := &tenants{page: readPage(t, "../tenants.md"), polls: kind == "poll", js: nats.JetStream(t), ownerURL: pg.Owner(t, superuser)}
+			o := &tenants{page: readPage(t, "docs/tenants.md"), polls: kind == "poll", js: nats.JetStream(t), ownerURL: pg.Owner(t, superuser)}
 			o.owner = testkit.Connect(t, o.ownerURL)
 			o.shell = newShell(t, "DATABASE_URL="+o.ownerURL, "NATS_URL="+nats.URL(), "TIDEGATE_SLOT_VERIFY_INTERVAL=1s")
 
