@@ -68,8 +68,8 @@ func newInitCmd(s *settings) *cobra.Command {
 	flags.StringVar(&f.role, "role", "", "the role that tidegate logs in as (default the one in the URL, else "+grants.DefaultName+")")
 	flags.StringVar(&f.passwordFile, "password-file", "", "file with the password of --role; if it is missing, a random one is written, which the SQL sets")
 	flags.BoolVar(&f.nats, "nats", false, "write the permissions of the NATS user")
-	flags.StringVar(&f.format, "format", "server", "with --sql: plain (only the statements of a first set-up, in place of the script); "+
-		"with --nats: server (for nats-server's configuration) or nsc (a script for operator mode, which uses .creds files)")
+	flags.StringVar(&f.format, "format", "", "with --sql: plain (only the statements of a first set-up, in place of the script); "+
+		"with --nats: server (the default, for nats-server's configuration) or nsc (a script for operator mode, which uses .creds files)")
 	asJSON := addJSON(cmd)
 
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -214,7 +214,7 @@ func (f *initFlags) writeAccess(cmd *cobra.Command, s *settings) error {
 	if f.nats && cfg.NATS.CredsFile != "" && !cmd.Flag("format").Changed {
 		s.errs.Warn("the NATS login is a .creds file, so the server's file has no users: add --format nsc")
 	}
-	if f.sql && !slices.Contains([]string{plainFormat, "server", "nsc"}, f.format) {
+	if f.sql && !slices.Contains([]string{"", plainFormat, "server", "nsc"}, f.format) {
 		s.errs.Warn(fmt.Sprintf("unknown --format %q, so this is the script: for only its statements, use --format plain", f.format))
 	}
 
@@ -254,7 +254,7 @@ func (f *initFlags) access(cfg *config.Config, flags string) (string, error) {
 		return "", err
 	}
 	switch f.format {
-	case "server":
+	case "", "server":
 		return p.ServerConf(), nil
 	case "nsc":
 		return p.NSC(), nil
