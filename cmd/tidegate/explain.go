@@ -24,6 +24,7 @@ func newExplainCmd(s *settings) *cobra.Command {
 		Use:   "explain {ID | --aggregate TYPE/ID}",
 		Short: "Show whether a row, or the events of an aggregate, were published and consumed",
 		Long: "Shows what happened to one outbox row: its message, whether it is published or why not, and what each consumer has done with it.\n" +
+			"The subject, headers and body are computed from the row and the configuration as they are now, and can differ from the stored ones.\n" +
 			"\n" +
 			"ID is the id of the outbox row, or the Nats-Msg-Id of its message. If several outboxes have the id, write schema.table:id.\n" +
 			"For a row of a published table write schema.table:key: it lists the last ten messages about that key, and a parked change.\n" +

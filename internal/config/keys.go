@@ -239,7 +239,8 @@ func Keys() []Key {
 		{Path: "park.max_rows", Default: "10000", Doc: "" +
 			"How many rows may be parked or wait behind parked ones; at least 1. At the limit, polling stops. With a slot, publishing stops at the " +
 			"next row that would have to be parked or to wait. Both continue when rows are retried or discarded."},
-		{Path: "park.max_bytes", Doc: "The size of the bucket of parked rows, when tidegate creates it. Default: no limit, or up to 256MiB if the account requires a size."},
+		{Path: "park.max_bytes", Doc: "The size of the bucket of parked rows, when tidegate creates it. Default: no limit, or up to 256MiB if the account requires a size. " +
+			"To raise it later, run `nats stream edit KV_tidegate_parked --max-bytes SIZE`."},
 
 		{Path: "retention.keep", Default: "0", Doc: "" +
 			"How long published rows stay in the table until `tidegate maintain` deletes them; at least `streams[].max_age` plus 24h, or 192h if that is not set. 0: they " +
@@ -255,8 +256,11 @@ func Keys() []Key {
 		{Path: "monitor.critical.age", Default: "15m", Doc: "Critical when the oldest unpublished row is older."},
 		{Path: "monitor.critical.inactive", Default: "5m", Doc: "Critical when the slot has been inactive for this long."},
 		{Path: "monitor.wal_limit", Doc: "The disk space available for WAL, if `max_slot_wal_keep_size` is unlimited. Default: none; the share used and the time left are then unknown, and the monitor alerts at 10 GiB."},
-		{Path: "monitor.notify_url", Secret: true, Doc: "The webhook of a chat, to which `tidegate monitor` posts its alerts."},
-		{Path: "monitor.ping_url", Secret: true, Doc: "A URL that `tidegate monitor` requests each minute, unless something is critical."},
+		{Path: "monitor.notify_url", Secret: true, Doc: "The webhook of a chat, to which `tidegate monitor` posts its alerts. " +
+			"For Discord, append `/slack`. For ntfy, append `?tpl=yes&m=%7B%7B.text%7D%7D` to the URL of the topic. " +
+			"Microsoft Teams needs another body, so reach it through an uptime checker."},
+		{Path: "monitor.ping_url", Secret: true, Doc: "A URL that `tidegate monitor` requests each minute, unless something is critical. " +
+			"Give the uptime checker about three minutes of grace."},
 
 		{Path: "http.listen", Default: "127.0.0.1:9464", Flag: "listen", Doc: "Address of `/metrics`, `/livez`, `/readyz` and `/status`. `tidegate monitor` has its own: `--monitor-listen`."},
 		{Path: "http.ready_grace", Default: "30s", Doc: "How long a problem may last before `/readyz` fails."},

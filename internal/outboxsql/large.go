@@ -43,7 +43,8 @@ func (s Spec) Within(maxPayload int) Spec {
 	return s
 }
 
-// limit returns the size in bytes up to which a row is read whole. A longer payload cannot fit into a message.
+// limit returns the size in bytes up to which a row is read whole. A longer payload cannot fit into a message. A payload can take more space
+// in its row than in its message: as base64, as an escaped JSON member, or as the hexadecimal text of a bytea.
 func (t *Table) limit() int {
 	payload := t.Binding.Field("payload")
 	longest := t.MaxPayload
