@@ -9,6 +9,9 @@ import (
 )
 
 // DefaultMax is the maximum number of filters for the cells of a cover if Options.Max is not set.
+//
+// Filters cost the server time. To create a consumer it compares each with every other, and all must fit into max_payload. In a stream
+// with very many subjects, a consumer with several filters also reads old messages far more slowly than one with a single filter.
 const DefaultMax = 256
 
 // Options select the subjects that a cover follows, and its precision.

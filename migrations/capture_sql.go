@@ -26,6 +26,10 @@ var captureSettings = []string{
 }
 
 // captureScript writes the SQL that captures the changes of one table.
+//
+// The triggers run once for a statement, in a subtransaction. More than 64 of those in one transaction slow down concurrent readers, so one
+// statement for many rows is cheaper than a loop. A removal has the row's last values, and its last version plus 1. A row whose key
+// changes is removed and created. The triggers write no routing_key, so an outbox of features with geometry: none gets no cells.
 type captureScript struct {
 	Capture  // with defaults
 	table    *table

@@ -22,6 +22,10 @@ func (r *Route) checkFeatureValues(ev *event.Event) error {
 }
 
 // appendFeature appends the body of a feature's message: a JSON object with its members in a fixed order.
+//
+// feature_id is always a string, and a composite key is a PostgreSQL array. geometry_version is null if the feature's row is gone.
+// occurred_at is the row's created_at. For a layer it is the commit time, or null in a snapshot, and both versions are null.
+// With geometry: none, the members that describe the geometry are absent.
 func (r *Route) appendFeature(dst []byte, ev *event.Event, action []byte, g *geometry.Feature) []byte {
 	dst = appendScalar(append(dst, `{"schema_version":`...), ev.SchemaVersion)
 	dst = appendString(append(dst, `,"action":`...), action)

@@ -83,7 +83,7 @@ type Comparison struct {
 	// Gap adds rows to a window without a start, and has those counted that are left out. It may be nil, and a window with an end ignores it.
 	Gap *Gap
 	// DeletedBefore is when the youngest row may have been committed that was deleted because it is old. Messages from before it that
-	// have no row are not extra.
+	// have no row are not extra. A backdated row is deleted early, so its message can be younger than that, and is then extra.
 	DeletedBefore time.Time
 	// Parked reports whether the row with a key (event.AppendKey) is in the bucket of parked rows.
 	Parked func(table, key string) bool

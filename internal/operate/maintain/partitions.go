@@ -210,6 +210,7 @@ func (m *Maintainer) allPublished(ctx context.Context, sql outboxsql.Querier, t 
 	return published, nil
 }
 
+// Writers queue behind a change of partitions while it waits for its lock. So it waits only briefly, and tries often.
 const (
 	lockTries = 20
 	lockPause = time.Second

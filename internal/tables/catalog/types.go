@@ -15,6 +15,9 @@ func nestedTypes(seed string) string {
 
 // typeLayouts is an expression for the input of Signature.Types. It follows nestedTypes, and is NULL if there is nothing to record.
 //
+// PostgreSQL sends a composite value without the names of its attributes, which come from the catalog. So until the snapshot that an
+// altered type causes, a message can have such a value as text, or under other names.
+//
 // A dropped attribute keeps its number, so one that was replaced under its name, or added and dropped again, leaves a trace. The labels of
 // an enum count only within a range. There changes.LabelFinder cannot see whether a new label had another name at first.
 const typeLayouts = `(SELECT string_agg(concat_ws(' ', t.oid,

@@ -10,7 +10,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/text/pinned"
 )
 
-// Reading is what the catalog says about the configured tables at one time.
+// Reading is what the catalog says about the configured tables at one time. The slot is not told when a partitioned table is renamed,
+// so its changes are published under the old name until the next Reading suspends it.
 type Reading struct {
 	Publication string
 	Tables      map[string]Seen

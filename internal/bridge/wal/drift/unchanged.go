@@ -16,6 +16,7 @@ type lastRead struct {
 }
 
 // readEvery is about how often a table is examined although its version is the same, for the changes that a version does not show.
+// One of those is a change of the roles that the bridge's role belongs to.
 const readEvery = 2 * time.Minute
 
 // remember keeps what was read of a table, unless rows alone can make the table unfit, or it waits for open transactions.
