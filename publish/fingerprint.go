@@ -67,7 +67,8 @@ func (l *SubjectLimit) record(i *streamInfo) {
 	}
 }
 
-// recordStream records everything except the message.
+// recordStream records everything except the message. A check knows only the limits that it or the last check has seen. So if a limit is
+// raised, the messages that it has removed since the last check may be reported as lost.
 func (f *Fingerprint) recordStream(i *streamInfo) {
 	c := &i.config
 	f.Created = i.created

@@ -31,6 +31,9 @@ const (
 // Undecodable returns why PostgreSQL cannot decode the slot, or "" if that is not shown. It decodes a temporary copy of the slot, for at most
 // limit in each trial, so it neither takes the slot nor moves it. Without room for that copy, it shows nothing.
 // Every doubt gives "", also a timeout or a failed login, because tidegate recover takes any other result for a slot that has to be replaced.
+//
+// The cause is damaged WAL, or a bug of PostgreSQL. If the file is restored from an archive, or the bug is fixed, the bridge continues by itself.
+// A recovery replaces the slot instead, which loses the events of deleted rows.
 func Undecodable(ctx context.Context, cfg *config.Config, limit time.Duration) string {
 	c := SlotConfig(cfg, slog.New(slog.DiscardHandler))
 	c.URL = cmp.Or(c.ReplicationURL, c.URL) // its role may read slots

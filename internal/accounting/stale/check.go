@@ -3,7 +3,8 @@
 //
 // A Sampler keeps digests of some inserts as the slot sends them. A Check soon reads these rows from the table. If one differs, and its
 // own transaction has written it, the outbox's record of verification names it: see records.Stale. Code that writes a row in two steps
-// does so for every event of a kind, so a sample finds it.
+// does so for every event of a kind, so a sample finds it. A single row is missed if it is not in the sample, if the update changes its id, or if
+// it is deleted or updated again before the look.
 package stale
 
 import (

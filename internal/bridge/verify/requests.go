@@ -27,7 +27,8 @@ type Published struct {
 // wanted is a row to publish.
 type wanted struct{ table, key string }
 
-// maxRequestRows is the number of rows in a request, if their keys fit into a message.
+// maxRequestRows is the number of rows in a request, if their keys fit into a message. An open request outlives a command that fails: the next
+// bridge publishes its rows, even after tidegate accept.
 const maxRequestRows = 10_000
 
 // refusalSize is the least room, in bytes, that a row needs in the answer to a request if it is refused.

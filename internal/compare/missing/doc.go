@@ -3,6 +3,7 @@
 //
 // A row without a message is not always missing: its message may have expired, or another relay may have sent it. Calling such a row missing
 // stores an event twice, and overlooking a missing row loses one. So most of this package decides which rows are expected to have a message.
+// Only a row's own message is looked for, so a missing left message is not noticed.
 //
 // # Twelve rows
 //

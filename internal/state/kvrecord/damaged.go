@@ -9,7 +9,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// page explains what each damaged record stops, and what its step costs.
+// page explains who takes the step for a damaged record, and which steps have a cost.
 const page = "docs/recovery.md#a-damaged-record"
 
 // DamagedError means that a record cannot be decoded. Key, Holds and Table are those of its Record.
