@@ -180,7 +180,7 @@ func (c rebuildCase) follow(t *testing.T) {
 		w.stop(t)
 		awaitApplied(t, db, "billing", db)
 		await("SELECT count(*) = (SELECT count(*) FROM outbox) FROM tidegate_inbox.processed WHERE consumer = 'shipping'")
-		await("SELECT min(seq) = (SELECT count(*) FROM outbox) FROM tidegate_inbox.reader")
+		await("SELECT coalesce(min(seq), 0) = (SELECT count(*) FROM outbox) FROM tidegate_inbox.reader")
 		dropOld(t, js)
 		w = startWriters(t, db, rebuildEvent)
 		if p := sh.start(verify); p.Wait(t, time.Minute) != 3 {
@@ -210,7 +210,7 @@ func (c rebuildCase) follow(t *testing.T) {
 	deliver()
 	w.awaitMore(t, writerCount*ordersPerWriter)
 	w.stop(t)
-	await("SELECT sum(cardinality(versions)) >= (SELECT count(*) FROM outbox) FROM totals")
+	await("SELECT coalesce(sum(cardinality(versions)), 0) >= (SELECT count(*) FROM outbox) FROM totals")
 	awaitCaughtUp("shipping", "tidegate consumers")
 
 	// The amounts follow from the application's own table, so neither the outbox nor the stream is trusted.
