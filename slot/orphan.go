@@ -22,6 +22,7 @@ func (s *Stream) Walsender() Walsender { return s.walsender }
 // TerminateOrphan terminates w if it still holds the slot or its start lock, and reports whether it did. If a client vanishes
 // without closing the connection, the server keeps its walsender until wal_sender_timeout has passed. w must
 // belong to a finished session of this process, so that no other client's walsender is ever terminated.
+// If conn has another role than the walsender, that role needs pg_signal_backend.
 func TerminateOrphan(ctx context.Context, conn *pgx.Conn, c Config, w Walsender) (ended bool, err error) {
 	if w.PID == 0 || w.Since == 0 {
 		return false, nil

@@ -14,7 +14,7 @@ import (
 )
 
 // Spill describes the files in which PostgreSQL keeps the transactions that exceed logical_decoding_work_mem, until the slot has
-// passed their end. It also writes them for tables that are not published.
+// passed their end. It also writes them for tables that are not published. max_slot_wal_keep_size does not limit them.
 type Spill struct {
 	// Files is their size now.
 	Files Number `json:"files_bytes"`

@@ -17,6 +17,10 @@ type framework struct {
 
 // frameworkOf returns the framework that has created a table, or nil.
 // The first entry whose columns all exist wins, so its adjust can rely on them.
+//
+// The columns are those of these versions, or of shortly after: Axon 5.1 RC3, Brighter 10.7, CAP 10.0, Debezium 3.6 Beta2,
+// django-outbox-pattern 3.1, eShop of January 2026, Eventuate of April 2026, Marten 9.29, MassTransit 8.5, Message DB 1.3,
+// oagudo/outbox 1.0, Spring Modulith 2.1, Symfony Messenger 7.0 and watermill-sql 4.1.
 func frameworkOf(t *relation) *framework {
 	for _, f := range []framework{
 		{"Axon", "globalindex eventidentifier aggregateidentifier payloadtype type", axon},
@@ -71,6 +75,7 @@ func axon5(g *guess) {
 	g.takeAsStore()
 }
 
+// dotnetCAP maps the table of CAP. Polling sets only StatusName, and leaves ExpiresAt empty.
 func dotnetCAP(g *guess) {
 	g.Keys["columns.payload"] = field{Column: g.t.nameOf("content"), Path: "Value", Decode: "none"}
 	g.Keys["columns.headers"] = field{Column: g.t.nameOf("content"), Path: "Headers"}

@@ -1,6 +1,10 @@
 // Package owner keeps a second environment from taking over a source. A copy of a database has the identity of its original, so the
 // publishing bridge records which running server it reads, and keeps that record fresh. Sources that share a database but not NATS find
 // each other in PostgreSQL.
+//
+// Only an owner that is publishing can be found. So a copy is missed while the owner is stopped or cannot reach its database, while a full
+// bucket keeps a poller from renewing its claim, and if the copy's clock is more than maxClockSkew ahead. A second poller is missed while
+// every batch of the owner waits, and the owner has no connection left to answer it. Commands that use only NATS check nothing.
 package owner
 
 import (
