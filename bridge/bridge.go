@@ -10,6 +10,10 @@
 //
 // A bridge opens no port, handles no signal, and changes nothing that is global. The package builds without cgo, but then refuses map
 // features, which need H3.
+//
+// The package sets no memory limit. Its Prometheus client imports expvar, which adds /debug/vars to http.DefaultServeMux. If the
+// configuration has a time_zone and the image has no zone files, import time/tzdata. With slot.on_lost: replay, a bridge needs space in
+// TMPDIR. Run commands such as `tidegate recover` with the program of the release that the application imports.
 package bridge
 
 import (
@@ -107,6 +111,8 @@ func (b *Bridge) serve(routes http.Handler) { b.routes.Store(&routes) }
 
 // Handler answers /metrics, /livez, /readyz and /status, as `tidegate run` does. It asks for no credentials, so serve it on an internal port.
 // While Run is not running, all but /livez answer with status 503 and the reason.
+//
+// Do not make /readyz the readiness probe of the application, unless that should stop serving while NATS is down.
 func (b *Bridge) Handler() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { (*b.routes.Load()).ServeHTTP(w, r) })
 }

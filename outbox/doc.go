@@ -12,4 +12,6 @@
 // public.feature_outbox. `tidegate migrate up` creates both tables. An [Outbox] names another table, such as one for binary payloads.
 //
 // An event that could never be published is refused before anything is sent to the database, so the transaction can continue.
+//
+// With pgx and a pooler in transaction mode, such as PgBouncer, add default_query_exec_mode=exec to the URL.
 package outbox

@@ -148,7 +148,8 @@ var varyingHeaders = map[string]bool{
 // headerUnannounced is in stored messages of the changes that format 1 had parked without an outbox row. A new message lacks it.
 const headerUnannounced = "Tidegate-Unannounced"
 
-// Headers of the messages of an atomic batch. The stream stores them.
+// Headers of the messages of an atomic batch. The stream stores them. They are instructions to the server, so a consumer that forwards
+// a message to another stream must drop them.
 const (
 	HeaderBatchID       = "Nats-Batch-Id"
 	HeaderBatchSequence = "Nats-Batch-Sequence"

@@ -146,7 +146,8 @@ func (r *Route) checkPrefix(ev *event.Event) error {
 	return nil
 }
 
-// hash is 64-bit FNV-1a. Subjects depend on it, so it must never change.
+// hash is 64-bit FNV-1a. Subjects depend on it, so it must never change. The function partition() of NATS' subject mappings has 32 bits, and gives
+// other numbers.
 func hash(v []byte) uint64 {
 	h := uint64(14695981039346656037)
 	for _, b := range v {

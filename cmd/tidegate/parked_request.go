@@ -55,7 +55,7 @@ func newParkedDiscardCmd(s *settings) *cobra.Command {
 		Short: "Discard parked rows: they are never published",
 		Long: "Discards parked rows: they are never published, and the rows that wait behind them are. Without --yes it prints the rows and\n" +
 			"does nothing. ID is a number in the list, or schema.table:id. A discarded row stays in the list, without its values,\n" +
-			"until tidegate parked forget removes it." + requestHelp,
+			"until tidegate parked forget removes it. Until then it is not published, even if you make it pending again." + requestHelp,
 		Example: "  tidegate parked discard 17\n" +
 			"  tidegate parked discard 17 --yes",
 	})

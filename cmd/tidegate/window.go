@@ -25,8 +25,9 @@ type windowFlags struct {
 func (f *windowFlags) add(cmd *cobra.Command) {
 	f.since = cmd.Flags().String("since", "", "rows created at or after this time (with its zone), or at most this long ago (2h, 7d)")
 	f.until = cmd.Flags().String("until", "", "rows created before this time, or longer ago than this")
-	cmd.Flags().StringVar(&f.window.FromID, "from-id", "", "rows from this id on, in table order; schema.table:id selects one of several outboxes")
-	cmd.Flags().StringVar(&f.window.ToID, "to-id", "", "rows up to and including this id, in table order")
+	cmd.Flags().StringVar(&f.window.FromID, "from-id", "",
+		"rows from this id on, in table order (by created_at if order_by begins with the version); schema.table:id selects one of several outboxes")
+	cmd.Flags().StringVar(&f.window.ToID, "to-id", "", "rows up to and including this id, in the order of --from-id")
 	cmd.Flags().StringVar(&f.window.Aggregate, "aggregate", "", "rows of this aggregate, as type/id; schema.table:type/id selects one of several outboxes")
 	cmd.Flags().BoolVar(&f.window.All, "all", false, "include rows older than the stream's first message")
 	cmd.Flags().BoolVar(&f.unordered, "unordered", false, "publish in created_at order if the table has no order column")

@@ -119,7 +119,8 @@ func Keys() []Key {
 		{Path: "outboxes[].headers", Default: "{}", Doc: "" +
 			"Headers to add, each a field: `{Tenant: tenant_id, Content-Type: {value: application/json}}`. NULL or a missing member leaves the header out."},
 		{Path: "outboxes[].only", Default: "{}", Doc: "" +
-			"Publish only the rows with these values, such as `{queue: [orders, billing]}`. `{dead_at: null}` selects NULL. Other rows are never marked, deleted or reported as missing."},
+			"Publish only the rows with these values, such as `{queue: [orders, billing]}`. `{dead_at: null}` selects NULL. " +
+			"Other rows are never marked, deleted or reported as missing. Polling reads the pending ones again for each batch, until something else marks or deletes them."},
 		{Path: "outboxes[].rows", Default: "kept", Values: []string{"kept", "deleted"}, Doc: "Whether the application leaves rows in the table (`kept`) or deletes them at once (`deleted`)."},
 		{Path: "outboxes[].geometry", Kind: "feature", Default: "lookup", Values: []string{"lookup", "wal", "none"}, Doc: "" +
 			"Kind feature: where the geometry comes from. `lookup`: the feature table, read when the event is published. `wal`: the event's own " +

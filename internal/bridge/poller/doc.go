@@ -1,5 +1,5 @@
 // Package poller publishes outboxes where no replication slot is allowed. It reads unpublished rows from their tables, publishes
-// them, and then marks or deletes them.
+// them, and then marks or deletes them. It works even on a server that forbids the WAL functions.
 //
 // Any number of instances share the work, and each bridge has three workers. A hash of the aggregate divides the rows of an outbox into
 // partitions. A worker searches for partitions with rows (see poll). In one transaction, it then locks some of them, reads their rows,
