@@ -5,7 +5,8 @@
 # With Prometheus and Grafana: docker compose --profile observe up --build
 # With a standby: docker compose --profile standby up --build
 # Passwords come from the environment or a file .env; the defaults are only for a machine that others cannot reach.
-# The optional URLs for alerts come from there too: docs/deploy.md.
+# The optional URLs for alerts come from there too, in single quotes: docs/deploy.md.
+# docker compose run starts a container without a bridge, so tidegate status needs --bridge tidegate:9464 there.
 # Images are pinned by digest. docker buildx imagetools inspect IMAGE:TAG prints the current one.
 name: tidegate
 

@@ -161,6 +161,8 @@ func (s *Stream) take(c *jetstream.StreamConfig) {
 	s.MaxAge = c.MaxAge
 	s.Replicas = c.Replicas
 	s.MaxMsgsPerSubject = c.MaxMsgsPerSubject
+	// If a stream removes messages by itself, a partly stored batch cannot be recognized after a crash. If it republishes, another stream
+	// that captures the copies takes them for parts of a batch.
 	suitsBatches := c.AllowAtomicPublish && !s.removes() && c.RePublish == nil
 	s.AtomicBatches = suitsBatches && !s.conn.OlderThan(BatchesSince())
 	s.behindLeaf = s.conn.BehindLeaf()

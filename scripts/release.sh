@@ -57,6 +57,7 @@ install -D -m 644 -t "$share/tidegate" docs/tidegate.schema.json
 	cat "$(go env GOROOT)/LICENSE"
 } >"$share/doc/tidegate/copyright"
 
+# An archive has the files of a package, and is unpacked into /usr/local.
 for arch in amd64 arm64; do
 	say "archive and packages for $arch"
 	root=$work/$arch
@@ -69,7 +70,7 @@ for arch in amd64 arm64; do
 	done
 done
 
-# These programs are cross-compiled without a C compiler, so they lack H3.
+# These programs are cross-compiled without a C compiler, so they lack H3. They are not notarized.
 for arch in amd64 arm64; do
 	say "archive for macOS on $arch"
 	root=$work/darwin-$arch

@@ -330,6 +330,9 @@ func startCommand(c Config, version int) string {
 			names += "," + pgquote.Ident(name)
 		}
 	}
+	// Later protocols can stream a transaction before its commit. The server then does not always report the rollback of a large savepoint, a
+	// rolled-back ALTER TABLE can block the slot, and a row's index differs if the publication changes during its transaction.
+	// Values come as text, because binary ones are not measurably faster.
 	options := "proto_version '1', publication_names " + pgquote.Standard(names)
 	if version >= 140000 {
 		options += ", messages 'true'"

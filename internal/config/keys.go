@@ -210,7 +210,9 @@ func Keys() []Key {
 		{Path: "tables[].tiles.max", Default: "64", Doc: "The maximum number of tiles per zoom level, 1 to 1000."},
 
 		{Path: "nats.url", Default: "nats://localhost:4222", Secret: true, Flag: "nats-url", Doc: "The servers, separated by commas."},
-		{Path: "nats.context", Doc: "The name of a context of the `nats` command-line tool, whose servers and credentials are used."},
+		{Path: "nats.context", Doc: "" +
+			"The name of a context of the `nats` command-line tool, whose servers and credentials are used. `tidegate init --nats` does not read it, so " +
+			"repeat its JetStream domain and its inbox prefix in the configuration."},
 		{Path: "nats.creds_file", Doc: "A credentials file (JWT and seed)."},
 		{Path: "nats.nkey_file", Doc: "A file that holds an NKey seed."},
 		{Path: "nats.user", Doc: "User name."},
@@ -222,7 +224,7 @@ func Keys() []Key {
 		{Path: "nats.tls.first", Default: "false", Doc: "Start TLS before the server sends anything. The server needs `handshake_first`."},
 		{Path: "nats.inbox_prefix", Doc: "" +
 			"Prefix of the inbox subjects on which the bridge receives replies. Deny it to all other users: see security.md. Default: `_INBOX_tidegate.` followed by " +
-			"`source.name`, or the prefix of `nats.context`."},
+			"`source.name`, or the prefix of `nats.context`. If `tidegate deliver` reads a file that sets this key, give it `TIDEGATE_NATS_INBOX_PREFIX=_INBOX`."},
 		{Path: "nats.jetstream_domain", Doc: "The JetStream domain, if it is not that of the server connected to."},
 		{Path: "nats.checkpoints_max_bytes", Doc: "The size of the bucket of checkpoints, when tidegate creates it. Default: no limit, or up to 4MiB if the account requires a size."},
 

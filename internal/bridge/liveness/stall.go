@@ -19,6 +19,9 @@ const (
 // StallDetector detects that the process did not run for a while: it was stopped by a signal, or its machine was suspended. By
 // then another instance may have taken the slot and published the same rows. So after a stall nothing is written to NATS until
 // the session is over and the messages in the client's buffer are dropped.
+//
+// The stream cannot refuse such late copies. With Nats-Expected-Last-Msg-Id, one refused message stops a replicated stream permanently, and
+// expected sequences need a stream with a single publisher.
 type StallDetector struct {
 	started time.Time
 	// beats is set by Watch. Without it nothing counts as a stall.

@@ -46,6 +46,7 @@ var providers = []provider{
 			"Standbys of 17 and later keep the slot over a failover with sync_replication_slots = on.",
 		},
 	},
+	// With rds.restrict_password_commands, only a member of rds_password can set the role's password. The first administrator is one.
 	{
 		name: "rds", title: "Amazon RDS", sign: "rds_replication", role: byMembership,
 		prepare: []string{"Set rds.logical_replication = 1 in the parameter group, and reboot."},
@@ -87,6 +88,7 @@ var providers = []provider{
 			"Check max_slot_wal_keep_size, and raise it with the Supabase CLI: if it is small, a stopped bridge soon loses its slot.",
 		},
 	},
+	// The compute does not scale to zero while a bridge runs.
 	{
 		name: "neon", title: "Neon", sign: "neon_superuser", role: byConsole,
 		prepare: []string{"Turn on logical replication in the console (Settings)."},
@@ -109,6 +111,7 @@ var providers = []provider{
 			"Slots are lost in a major upgrade, and when the service is powered off.",
 		},
 	},
+	// Its documentation does not say whether a role from SQL may replicate. Its CLI gives REPLICATION only to administrators.
 	{
 		name: "planetscale", title: "PlanetScale", sign: "pscale_superuser",
 		prepare: []string{"Set wal_level = logical in the cluster's parameters. Run this as the default role."},
