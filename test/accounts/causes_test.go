@@ -1,3 +1,5 @@
+// Package accounts_test makes NATS fail in each way that the tools can name, such as a certificate, a login or a lost quorum. All tools
+// must name the same cause, and the step that they print must cure it.
 package accounts_test
 
 import (

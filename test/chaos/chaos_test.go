@@ -1,6 +1,42 @@
 // Package chaos_test lets seeded faults overlap, while two bridges, an operator, maintain and an inbox work. Then it compares a
 // ledger of all committed rows with the stream and with the consumer's table, and published tables with their consumers' copies.
 // `make chaos` runs it.
+//
+// ONLY selects a variant. The first four run with a slot and with polling:
+//
+//   - own uses tidegate's table.
+//   - hosted has no superuser, and has TLS, changing passwords, PgBouncer, and a limited NATS account behind a leaf node.
+//   - shared has three inbox processes, whose batch handler sometimes fails. They are stopped, killed, frozen and disconnected.
+//   - mapped has text ids, a status column, JSON paths, dotted topics, rows of another relay, and invalid JSON.
+//   - due polls rows that are due later, and brings some forward.
+//   - tables edits published tables during snapshots and a lost slot.
+//   - patroni takes one bridge through restarts, switchovers and failovers of a real Patroni, in each of its modes of replication.
+//
+// SYNC=1 lets nats-server sync every write, so that backlogs are sent in batches of many aggregates.
+//
+// # Migrations of published tables
+//
+// ONLY=migrations changes the schema and the configuration of published tables, while an application writes to them and to an outbox. Each
+// step runs while the bridge streams, takes a snapshot or is stopped. The test follows the fixes that the bridge prints, and nothing else.
+// The seeds take turns on the installed PostgreSQL, on 18 and on 13. A seed fails in these cases:
+//
+//   - A consumer of a table or of an area differs from the table.
+//   - A message has an unlisted column, or a row of another table.
+//   - A statement of the application fails.
+//   - The outbox stops, or loses or repeats a row. Only the restore of the whole database may end the bridge.
+//
+// STEPS=swap,lock draws only these kinds of step, and STEPS=-crash all others. The kinds are in migrations_steps_test.go.
+//
+// # Migrations of outboxes and layers
+//
+// ONLY=orm runs the SQL that ORMs write on an outbox of events, an outbox of features, and their layer. A seed chooses the mark, a table or
+// a view, and for each migration whether the bridge is stopped, and whether it is one transaction or several. STEPS selects among the kinds
+// in orm_steps_test.go. If events stop, the test follows the fixes of the bridge, status and doctor. A seed fails in these cases:
+//
+//   - An event is lost, repeated or out of order, or a row that a former relay has finished is published.
+//   - A feature that exists is called missing, or has a wrong place or name.
+//   - A migration fails, unless the comment of the polling index has warned of it, and dropping that index helps.
+//   - The bridge reports one outbox as stopped, and does not publish another.
 package chaos_test
 
 import (

@@ -1,4 +1,6 @@
 // Package consumers_test runs consumers behind a bridge, and compares what tidegate says of them with what they have done.
+//
+// Seeded histories of deliver and the inbox cover backlogs, failures, losses and changed subjects.
 package consumers_test
 
 import (

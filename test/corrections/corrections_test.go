@@ -1,5 +1,16 @@
 // Package corrections_test runs the built program beside an operator who corrects, scrubs or deletes parked rows, or leaves them alone. A
 // seed draws the rows, the retries and the kills. `make corrections` runs many seeds.
+//
+// Some rows are too large or have a reserved header, and some are older than the first start. A retry names one row or all. A kill comes
+// before the retry, or just before or after NATS gets a message or an entry of the bucket. While the bridge is down, the row may be edited
+// again, and the duplicate window may pass. A history fails in these cases:
+//
+//   - A corrected row is not stored after one retry, or any row is stored twice or with other values. With a slot, rows that only wait must
+//     keep their inserted values.
+//   - An event follows a later one of its aggregate. Only a row that has got another aggregate may, if it is marked as a repair.
+//   - A row that was not corrected is stored, or no longer parked. A poller discards a deleted row.
+//   - The bridge calls a row missing.
+//   - verify or status fails in the end, after the remaining rows are discarded.
 package corrections_test
 
 import (

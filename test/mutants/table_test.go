@@ -1,4 +1,11 @@
 // Package mutants_test plants bugs in the code that decides about rows, and checks that a short test notices each. The bugs are in testdata.
+//
+// `make test-all` checks that the table still fits the code. `make mutants` also shows that the simulation's random histories, and the
+// bridge's own verification, notice some of the bugs.
+//
+// Bugs survive where all fixtures are alike, so prefer a change of the shared fixture to a test for one bug. For example, put the same row
+// into a second outbox, stop the bridge, or test a retention on both sides of its limit. If two guards hide each other, test each alone,
+// and keep both.
 package mutants_test
 
 import (

@@ -1,4 +1,9 @@
 // Package names_test makes up names, and runs what tidegate prints about them.
+//
+// The names have quotes, backslashes and line breaks. The test runs what init, migrate and doctor print through psql and bash, and then
+// starts the bridge. To try more names:
+//
+//	TEST_LONG=1 go test ./test/names -seeds 100
 package names_test
 
 import (

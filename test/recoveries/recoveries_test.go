@@ -1,6 +1,32 @@
 // Package recoveries_test causes every pair of incidents beside supervised bridges and a writing application, and recovers with nothing
 // but `tidegate recover` and the steps that it prints. It keeps its own record of every committed row and every stored message, and
 // compares that with what the command has announced. `make recoveries` runs all histories.
+//
+// For each source kind, the histories are every pair of incidents, a wiped NATS, a healthy and busy source, and the pasts of past_test.go,
+// which leave old rows without a message. A failover promotes a real standby. The seed chooses the outboxes, the stream, the order of the
+// incidents, one or two replicas, and the moment at which recover is killed. It also chooses whether an incident meets running, frozen,
+// killed or stopped bridges. A history fails in these cases:
+//
+//   - A row is missing that no plan has announced, or a skipped row is published.
+//   - More rows are repeated than the plan has counted before --yes. oracle_test.go has the repeats that need no count.
+//   - An event follows a later one of its aggregate, and is not marked as late.
+//   - `recover --yes` ends with 0, but verify finds a row missing, or a gap is open.
+//   - recover reports an incident for a healthy source, or publishes one of its rows again.
+//
+// # Drawn pasts
+//
+// With ONLY=past-, old rows get their messages in an unusual way, such as an interrupted initial copy, before an incident destroys those
+// messages. A seed also draws the table, backdated rows, --dismiss and the incident. It fails in these cases:
+//
+//   - More rows have lost their message than the command has counted, with a way to publish them.
+//   - A row of the last day is not restored.
+//   - A row still has no message after the printed commands have run, or the stream holds a message twice.
+//
+// # Other runs
+//
+// ONLY=stopped-pollers restores NATS with its buckets while all pollers are down. A bridge must report a gap, and each row must be stored
+// once after `recover --yes`. absent_test.go starts a source again with or without its slot, stream and buckets, and under the same name or
+// another.
 package recoveries_test
 
 import (

@@ -1,4 +1,6 @@
 // Package repair_test checks that lost messages are found and published again, while an application writes and processes are killed.
+//
+// It also checks that a gap that is published first changes no result, and that the step for each damaged record costs no row.
 package repair_test
 
 import (

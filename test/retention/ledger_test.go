@@ -1,5 +1,22 @@
 // Package retention_test mixes takeovers, requeued rows, added outboxes, attached partitions and incidents with runs of tidegate maintain.
 // It uses only the program, and keeps its own ledger of what may be deleted.
+//
+// `make retention` fails if a row is deleted that was neither stored, nor done before, nor left out by choice. `make retention-today`
+// leaves out its runs on PostgreSQL 14 and after an upgrade.
+//
+// # Routine changes
+//
+// `make routine` makes everyday changes beside a writer: edits of the configuration, the work of the administrators of both servers,
+// restarts, kills and rolling updates. A change must be refused with a fix that works, or cost nothing. Between the steps, the test checks
+// this:
+//
+//   - status and verify report no loss, and `recover --yes` publishes nothing.
+//   - `maintain --dry-run` counts at least the rows whose messages the stream holds.
+//   - Every event is stored once, in order, and under one id.
+//
+// Then one real incident follows, and the recovery may repeat only as many rows as its plan announces. In the end, maintain must delete new
+// rows whose messages have expired. A seed distributes the kinds of step over the histories. It also chooses in which of them messages
+// expire, and which run with a NATS cluster.
 package retention_test
 
 import (

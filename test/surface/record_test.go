@@ -1,3 +1,6 @@
+// Package surface_test checks that what the last release has offered still exists: commands, flags, exit codes, keys, routes, JSON fields,
+// metrics, message headers, doctor checks, SQL functions, and the checksums of migrations. The records are in testdata/released, and
+// -record replaces them.
 package surface_test
 
 import (

@@ -1,5 +1,30 @@
 // Package together_test lets two or three processes of the built program meet at one source. A seed draws them, the state of the source, and
 // the request at which a proxy holds one of them while the others run. `make together` runs many seeds.
+//
+// The actors are run, `recover --yes`, replay, `accept --yes`, `verify --repair`, `remove --yes` and maintain. They meet at a first start,
+// a lost or dropped slot, or a purged stream. The seed also draws the source kind, whether rows are kept, marked or deleted, slot.snapshot
+// and slot.on_lost. The proxy holds a request before the server has it, or before its answer arrives, and the whole process may be frozen
+// too. When the others have run, the held actor goes on or is killed. A history fails in these cases:
+//
+//   - A row is stored twice, out of order, or although it was left out at the first start. Only after a purge may a command restore skipped
+//     rows.
+//   - A row is missing, unless the list below allows it.
+//   - A command does not end, the source does not publish, or a gap stays open.
+//   - A process fails for a reason that is not true, or advises to rename the source. statements_test.go lists the reasons.
+//   - A command that publishes missing rows ends with 0, but a row of the incident is still missing.
+//
+// A row may be missing in these cases:
+//
+//   - No usable slot existed at its commit, and it was deleted, or the first start skips such rows.
+//   - Its message was purged, and it was deleted, or accept has run.
+//   - It was deleted during a first start or a replay, and that process was killed or has timed out. The first start of an outbox with
+//     `rows: deleted` may lose no such row.
+//
+// Once remove has acted, rows are not compared, because a new first start may repeat or skip them. A second remove must then leave neither
+// slot nor checkpoint.
+//
+// A second draw never lets the held request of a start go, while the process lives and its other connections work. A healthy replica comes
+// second, and the source must publish within endlessTimeout.
 package together_test
 
 import (

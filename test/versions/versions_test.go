@@ -1,5 +1,5 @@
 // Package versions_test checks what differs between the supported versions of PostgreSQL and nats-server, and what must not: the server's errors,
-// and how the built bridge handles them. `make test` runs it on the installed PostgreSQL, `make test-versions` on every supported
+// and how the built bridge handles them. `make test-all` runs it on the installed PostgreSQL, `make test-versions` on every supported
 // version. Nothing here needs PostGIS.
 package versions_test
 

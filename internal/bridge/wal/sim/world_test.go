@@ -3,6 +3,10 @@
 //
 // A sleep costs no real time here. The clock advances only while every goroutine waits, and a wait for a sync.Mutex does not count. So
 // a test hangs if the bridge holds a mutex during a request to NATS.
+//
+// The random histories mix rows, markers, retries and discards with kills, lost acknowledgements, a full stream and a full bucket. Whenever
+// the bridge confirms an LSN, every earlier row must be stored or parked. In the end each row must be stored once and in order, or
+// discarded on request.
 package sim
 
 import (
