@@ -80,19 +80,19 @@ func addDeliverFlags(cmd *cobra.Command) *deliverFlags {
 	f := &deliverFlags{database: config.Consumer{DatabaseFlag: "--inbox-url"}}
 	app, in, flags := &f.Application, &f.Inbox, cmd.Flags()
 
-	flags.StringVar(&app.URL, "to", "", "URL of the application's endpoint (required)")
+	flags.StringVar(&app.URL, "to", "", "URL of the application's endpoint (required); SSL_CERT_FILE can name a private certificate authority")
 	flags.StringVar(&app.HealthPath, "health-path", "", "path at which a GET gets 2xx while the application is up (default: any answer at --to)")
 	flags.StringVar(&app.Token, "token", "", "bearer token; other users can see a flag, so prefer INBOX_TOKEN")
 	flags.StringVar(&app.TokenFile, "token-file", "", "file with the bearer token, read for each request")
 	flags.StringArrayVarP(&app.Headers, "header", "H", nil, "header for every request, as 'Name: value' or @file; repeatable. Keep secrets in a file")
 	flags.DurationVar(&app.Timeout, "timeout", 30*time.Second, "how long a request may take")
-	flags.IntVar(&app.Workers, "workers", 8, "requests at a time")
+	flags.IntVar(&app.Workers, "workers", 8, "requests at a time; more than the application has threads only fill its queue")
 
 	flags.StringVar(&f.NotifyURL, "notify-url", "", "webhook of a chat for alerts, or @file; other users can see a flag, so prefer INBOX_NOTIFY_URL")
 	flags.StringVar(&f.PingURL, "ping-url", "", "URL that is requested each minute unless something is critical, or @file; prefer INBOX_PING_URL")
 	flags.BoolVar(&f.testNotify, "test-notify", false, "post one message to that chat, and exit")
 
-	flags.StringVar(&f.database.DatabaseURL, "inbox-url", "", "URL of the application's database (default: postgres.url)")
+	flags.StringVar(&f.database.DatabaseURL, "inbox-url", "", "URL of the application's database; with a password, use TIDEGATE_POSTGRES_URL (default: postgres.url)")
 	flags.BoolVar(&f.CreateTables, "create-tables", false, "create the schema tidegate_inbox if it is missing")
 	flags.BoolVar(&f.printSchema, "print-schema", false, "print the SQL of that schema for a migration, and exit")
 

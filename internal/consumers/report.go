@@ -150,7 +150,7 @@ func (c *Consumer) OldestUnfinished() time.Time {
 	return cmp.Or(c.OldestWaiting, c.Oldest)
 }
 
-// used returns which part of max_age the oldest unread message has lived.
+// used returns which part of max_age the oldest unread message has lived. Other limits of the stream can remove it earlier.
 func (c *Consumer) used(now time.Time) float64 {
 	if c.ExpiresAt.IsZero() {
 		return 0

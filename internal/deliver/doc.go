@@ -32,6 +32,10 @@
 //     and is reported after some minutes. Refusals never use up attempts.
 //   - A rejection or break that lacks its evidence is treated like a refusal: it can be reported, but uses up no attempt.
 //
+// The evidence can mislead. If every POST fails while the probe is good, or an outage ends before a probe has seen it, events use up
+// attempts. If the probe gets 5xx although the application works, a bad event looks like an outage until another is accepted.
+// Events that crash the application are found one at a time, and a good one that is under way during three crashes can use up an attempt.
+//
 // Every other failure is the application's. If the application is up and keeps refusing the only events that there are, they move to
 // the table without being reported. An operator can discard them there.
 //
