@@ -115,7 +115,7 @@ func (p *Plan) count(s *State) {
 	}
 
 	if n := s.ForeignEvents; n > 0 {
-		p.lose("foreign_events", "", n, "%s of %s in the streams; tidegate accept --list lists %s. "+
+		p.lose("foreign_events", "", n, "%s of %s in the streams; tidegate accept --list lists %s before the recovery, and tidegate verify after it. "+
 			"A new row with the id of such an event may count as published, so move the sequences past %s",
 			units.Count(n, "event", "events"), units.Agree(n, "a transaction that the database has lost stays", "transactions that the database has lost stay"),
 			them(n), units.Agree(n, "that id", "these ids"))

@@ -234,7 +234,7 @@ func (p *Plan) diverged(cp *publish.Checkpoint, s *Server, why *DivergedError, s
 	known = known && s.Fork == 0 // otherwise the histories have parted before the switch
 	if known && s.Confirmed > end {
 		p.addFinding("rows committed between the two: the slot does not send them, but they are in the outbox table",
-			"the slot starts at %s, after this server's timeline switch at %s", s.Confirmed, end)
+			"a slot can send rows only from %s on, after this server's timeline switch at %s", s.Confirmed, end)
 	}
 	if known {
 		p.Next.Position = lastBefore(cp.Position.Timeline, end)
