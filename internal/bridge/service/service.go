@@ -79,7 +79,7 @@ func (s *Service) Run(ctx context.Context) error {
 	defer cancel()
 	srv, err := health.Listen(s.config.HTTP.Listen, s.Routes(ctx))
 	if err != nil {
-		return &exitcode.Error{Code: exitcode.Usage, Err: err, Hint: "choose another address with http.listen"}
+		return &exitcode.Error{Code: exitcode.Usage, Err: err, Hint: "if that is a bridge with a former configuration, stop it. Otherwise choose another address with http.listen"}
 	}
 	s.log.Info("serving metrics and health", "address", srv.Addr())
 	served := make(chan error, 1)

@@ -353,6 +353,18 @@ func TestNextCommandNamesTheRoleWithoutItsSuffix(t *testing.T) {
 	}
 }
 
+func TestNextCommandSaysIfItNeedsAnAdministrator(t *testing.T) {
+	for _, needs := range []bool{false, true} {
+		result, err := given{role("bridge"), func(in *input) { in.Database.NeedsAdministrator = needs }}.decide(t)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if next := result.Report.Next; strings.Contains(next, "# this login may not create roles") != needs {
+			t.Errorf("with an administrator needed: %t, next is %s", needs, next)
+		}
+	}
+}
+
 func TestAdviceForOneTimeStaysOutOfTheFile(t *testing.T) {
 	result, err := given{role("bridge"), passwordFile(PasswordFile{Missing: true})}.decide(t)
 	if err != nil {

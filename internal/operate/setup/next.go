@@ -63,7 +63,11 @@ func (d *decision) grantsCommand(url string) string {
 	}
 	flags += d.roleFlag(url)
 
-	return "tidegate init --sql" + flags + " | psql -q -v ON_ERROR_STOP=1 " + shquote.Quoted(url)
+	command := "tidegate init --sql" + flags + " | psql -q -v ON_ERROR_STOP=1 " + shquote.Quoted(url)
+	if d.facts.Database.NeedsAdministrator {
+		command += " # this login may not create roles: use an administrator's, or send them the SQL of --format plain"
+	}
+	return command
 }
 
 // roleFlag returns the flag that names the role to init --sql, where the URL in the file does not show that role for certain.

@@ -45,6 +45,8 @@ type Database struct {
 	ForeignSlots []string
 	// OutboxNameTaken means that public.outbox exists, so tidegate migrate cannot create it.
 	OutboxNameTaken bool
+	// NeedsAdministrator means that Options.Role does not exist, and that the searching role may not create it.
+	NeedsAdministrator bool
 }
 
 // readDatabase searches the database at Options.URL. Its error is an *exitcode.Error.
@@ -78,6 +80,14 @@ func search(ctx context.Context, o Options) (*Database, error) {
 	}
 	db.UserSuffix = pgrole.Suffix(conn.Config().User, role)
 	o.Role = strings.TrimSuffix(o.Role, db.UserSuffix)
+
+	const needsAdministrator = `SELECT NOT (rolsuper OR rolcreaterole) AND NOT EXISTS (SELECT FROM pg_catalog.pg_roles WHERE rolname = $1)
+		FROM pg_catalog.pg_roles WHERE rolname = current_user`
+	if o.Role != "" {
+		if err := conn.QueryRow(ctx, needsAdministrator, o.Role).Scan(&db.NeedsAdministrator); err != nil {
+			return nil, err
+		}
+	}
 
 	if db.Signs, err = detect.ReadSigns(ctx, conn); err != nil {
 		return nil, err
