@@ -92,9 +92,9 @@ func (n *needs) introduction() []string {
 		runner = "a role that may create these roles, owns the tables, and has CREATE on the database"
 	}
 	lines := []string{
-		"The first set-up of tidegate on " + server + ". If a role or a publication exists, leave out its CREATE statement.",
-		"Run this in database " + n.database + ", in one transaction, as " + runner + ".",
-		"If no role can do all of it, an administrator sets up the roles, and the owner of the tables runs the rest.",
+		"The first set-up of tidegate on " + server + ". Leave out the CREATE of anything that exists.",
+		"Run this in database " + n.database + ", in one transaction, as " + runner + ". " +
+			"Or let an administrator set up the roles, and the owner run the rest.",
 	}
 
 	if n.mayHaveSuffix() {
