@@ -11,6 +11,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/polled"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
+	"github.com/tidegate-cdc/tidegate/internal/process/gate"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/retry"
 )
@@ -19,7 +20,8 @@ import (
 type firstWorker interface {
 	open(context.Context) error
 	beginPass(ctx context.Context, checkMapping func(*table) error) error
-	pass(context.Context, pollFunc) (passResult, error)
+	pass(context.Context, aheadFunc, pollFunc) (passResult, error)
+	searchAhead(ctx context.Context, tables []*table, mayPoll func(*table) bool) error
 	isPollable(*table) bool
 	poll(context.Context, *table) (n int, again bool, err error)
 	finishRows(ctx context.Context, t *table, statement string, args ...any) (int, error)
@@ -86,7 +88,8 @@ func (c *chores) prepareBucket(ctx context.Context) error {
 		return err
 	}
 	c.presence.identify(me)
-	return errorpolicy.FromNATS(bucket.RemoveOldPolled(ctx, c.res))
+	// Any instance may remove old entries at any time, so that does not wait for the question.
+	return errorpolicy.FromNATS(bucket.RemoveOldPolled(gate.With(ctx, nil), c.res))
 }
 
 // loop runs the first worker until ctx ends or something fails. It makes pass after pass over the outboxes, with the chores before and
@@ -109,7 +112,7 @@ func (c *chores) loop(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		done, err := c.worker.pass(ctx, c.pollInPass)
+		done, err := c.worker.pass(ctx, c.askAhead, c.pollInPass)
 		if err != nil {
 			return err
 		}
@@ -157,6 +160,12 @@ func (c *chores) afterPass(ctx context.Context) error {
 		return fmt.Errorf("count unpublished rows: %w", err)
 	}
 	return nil
+}
+
+// askAhead is the aheadFunc of the first worker.
+func (c *chores) askAhead(ctx context.Context, group []*table) error {
+	c.extendLull(0)
+	return c.worker.searchAhead(ctx, group, c.mayPoll)
 }
 
 // pollInPass polls one outbox for the first worker, unless no batch of it may begin now. While there are no rows, the other workers rest as

@@ -87,6 +87,13 @@ func (f *floor) searched(applied bool, heads []int64, began, now time.Time) {
 	}
 }
 
+// isSlow reports whether the last search without the floor took slowSearch longer than the quickest, or more.
+func (f *floor) isSlow() bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.lastFull-f.quickest >= slowSearch
+}
+
 // read records the order value of a batch's last row. After a quiet time, it also makes the next search ignore the floor, because the same
 // transaction may have written rows below it.
 func (f *floor) read(orderValue int64, now time.Time) {

@@ -3,6 +3,7 @@ package poller
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
@@ -22,7 +23,7 @@ func (w *worker) loop(ctx context.Context) error {
 		if err := w.beginPass(ctx, func(t *table) error { return t.followMapping(ctx) }); err != nil {
 			return err
 		}
-		done, err := w.pass(ctx, w.pollInPass)
+		done, err := w.pass(ctx, w.askAhead, w.pollInPass)
 		if err != nil {
 			return err
 		}
@@ -102,11 +103,14 @@ func (w *worker) beginPass(ctx context.Context, checkMapping func(*table) error)
 // whether the next poll should follow at once.
 type pollFunc func(context.Context, *table) (n int, again bool, err error)
 
-// pass polls each outbox once. It then gives further batches to the outboxes that have a backlog. They get as much extra
+// aheadFunc asks PostgreSQL at once for what the polls of a group of outboxes would ask one by one.
+type aheadFunc func(ctx context.Context, group []*table) error
+
+// pass polls each outbox once, group by group. It then gives further batches to the outboxes that have a backlog. They get as much extra
 // time as polling the other outboxes took, but at most poll.max_delay.
 //
 // Without that extra time, one busy outbox among 100 idle ones would get only one batch for every 100 empty searches.
-func (w *worker) pass(ctx context.Context, poll pollFunc) (done passResult, err error) {
+func (w *worker) pass(ctx context.Context, ahead aheadFunc, poll pollFunc) (done passResult, err error) {
 	if w.parked.pausesBatches() {
 		if _, err := w.parked.refresh(ctx); err != nil {
 			return done, fmt.Errorf("read parked rows: %w", err)
@@ -115,9 +119,25 @@ func (w *worker) pass(ctx context.Context, poll pollFunc) (done passResult, err 
 		return done, nil
 	}
 
-	behind, others, err := w.visit(ctx, w.tables, poll, &done)
-	if err != nil {
-		return done, err
+	var (
+		behind []*table
+		others time.Duration
+	)
+	for group := range slices.Chunk(w.tables, groupSize) {
+		began := time.Now()
+		if err := ahead(ctx, group); err != nil {
+			return done, err
+		}
+		others += time.Since(began)
+
+		busy, idle, err := w.visit(ctx, group, poll, &done)
+		if err != nil {
+			return done, err
+		}
+		behind, others = append(behind, busy...), others+idle
+		for _, t := range group {
+			t.ahead = foundAhead{}
+		}
 	}
 	w.prove()
 
@@ -171,13 +191,23 @@ func (w *worker) prove() {
 	}
 }
 
-// pollInPass is the pollFunc of a worker without chores. It leaves a paged table (see readPaged) to the first worker. In
-// such a table a worker has to read past the blocked rows, and each further worker would repeat that work.
+// askAhead is the aheadFunc of a worker without chores.
+func (w *worker) askAhead(ctx context.Context, group []*table) error {
+	return w.searchAhead(ctx, group, w.mayPoll)
+}
+
+// pollInPass is the pollFunc of a worker without chores.
 func (w *worker) pollInPass(ctx context.Context, t *table) (n int, again bool, err error) {
-	if !w.isPollable(t) || t.markStop.Load() != nil || t.sql.Paged {
+	if !w.mayPoll(t) {
 		return 0, false, nil
 	}
 	return w.poll(ctx, t)
+}
+
+// mayPoll reports whether a worker without chores may begin a batch of a table now. It leaves a paged table (see readPaged) to the first
+// worker. In such a table a worker has to read past the blocked rows, and each further worker would repeat that work.
+func (w *worker) mayPoll(t *table) bool {
+	return w.isPollable(t) && t.markStop.Load() == nil && !t.sql.Paged
 }
 
 // isPollable reports whether a worker may publish rows of a table now. It may not in any of these cases:

@@ -36,7 +36,7 @@ func (w *worker) poll(ctx context.Context, t *table) (n int, again bool, err err
 }
 
 // search returns the partitions that have due rows and are not locked by a batch. The one with the oldest row comes first.
-// It runs outside a transaction.
+// It runs outside a transaction, and sends nothing if searchAhead has just asked.
 //
 // If the table lacks the index of unpublished rows, it returns all partitions without asking. A search would then cost as
 // much as reading the rows.
@@ -44,31 +44,92 @@ func (t *table) search(ctx context.Context, parked *parkedRows) (due []int32, er
 	if !t.sql.Indexed {
 		return everyPartition(), nil
 	}
-
-	began := time.Now()
-	blocked := parked.blocked(t)
-	query, args := t.sql.Search(false, t.layout), []any{blocked.aggregates, blocked.orderValues, t.Table.Name}
-	from, applies := t.floor.next(began)
-	if applies && !t.sql.ByID && !t.sql.Whole {
-		query, args = t.sql.Search(true, t.layout), append(args, from)
+	if time.Now().Before(t.ahead.until) {
+		return t.ahead.due, nil
 	}
 
-	rows, _ := t.db.Query(ctx, query, args...) // ForEachRow returns the error of the query too
-	var (
-		heads []int64
-		part  int32
-		head  int64
-	)
-	_, err = pgx.ForEachRow(rows, []any{&part, &head}, func() error {
-		due, heads = append(due, part), append(heads, head)
-		return nil
-	})
-	if err != nil {
+	began := time.Now()
+	s := t.newSearch(parked, began)
+	rows, _ := t.db.Query(ctx, s.query, s.args...) // read returns the error of the query too
+	if err := s.read(rows); err != nil {
 		t.floor.reset()
 		return nil, err
 	}
-	t.floor.searched(applies, heads, began, time.Now())
-	return due, nil
+	t.floor.searched(s.usesFloor, s.heads, began, time.Now())
+	return s.due, nil
+}
+
+// partitionSearch is one search of a table for partitions with due rows.
+type partitionSearch struct {
+	query     string
+	args      []any
+	usesFloor bool
+	// due holds the partitions that were found, and heads the order value of the first due row of each.
+	due   []int32
+	heads []int64
+}
+
+// newSearch returns the next search of a table. The caller must tell the floor how it has ended: see floor.next.
+func (t *table) newSearch(parked *parkedRows, now time.Time) *partitionSearch {
+	blocked := parked.blocked(t)
+	from, applies := t.floor.next(now)
+	bounded := applies && !t.sql.ByID && !t.sql.Whole
+	s := &partitionSearch{query: t.sql.Search(bounded, t.layout), args: []any{blocked.aggregates, blocked.orderValues, t.Table.Name}, usesFloor: applies}
+	if bounded {
+		s.args = append(s.args, from)
+	}
+	return s
+}
+
+func (s *partitionSearch) read(rows pgx.Rows) error {
+	var (
+		part int32
+		head int64
+	)
+	_, err := pgx.ForEachRow(rows, []any{&part, &head}, func() error {
+		s.due, s.heads = append(s.due, part), append(s.heads, head)
+		return nil
+	})
+	return err
+}
+
+// foundAhead is the result of a search that was made before its table's turn in a pass. It stands for that table's search up to until.
+type foundAhead struct {
+	due   []int32
+	until time.Time
+}
+
+// searchAhead makes the searches of some outboxes in one round trip, and leaves the results to their next polls. mayPoll tells which
+// outboxes the worker would poll.
+//
+// Batches of earlier outboxes let the results age. So an empty one counts for only a part of poll.max_delay. Of those with rows only
+// the first counts, because other workers may have published the rest by their turn.
+func (w *worker) searchAhead(ctx context.Context, tables []*table, mayPoll func(*table) bool) error {
+	tables = w.companions(tables, func(t *table) bool { return t.sql.Indexed && mayPoll(t) })
+	var searches []*partitionSearch
+	took, err := w.sendTogether(ctx, tables, func(batch *pgx.Batch, t *table) {
+		t.releaseUnkept()
+		s := t.newSearch(w.parked, time.Now())
+		searches = append(searches, s)
+		batch.Queue(s.query, s.args...).Query(s.read)
+	})
+	if took == nil {
+		for _, t := range tables {
+			t.floor.reset()
+		}
+		return err
+	}
+
+	now, hasRows := time.Now(), false
+	for i, t := range tables {
+		s := searches[i]
+		t.floor.searched(s.usesFloor, s.heads, now.Add(-took[i]), now)
+		if len(s.due) == 0 || !hasRows {
+			t.ahead = foundAhead{due: s.due, until: now.Add(w.res.Config.Poll.MaxDelay / 4)}
+		}
+		hasRows = hasRows || len(s.due) > 0
+	}
+	return nil
 }
 
 // explainFailedSearch returns the best error for a search that has failed. If PostgreSQL has refused the statement, the

@@ -148,7 +148,9 @@ func TestLockedOutboxesCostOneWaitAndNoRestart(t *testing.T) {
 	commit := e.hold("LOCK t1, t2, t3, t4, t5, t6, t7, t8; INSERT INTO t8 (aggregate_type, aggregate_id, event_type) VALUES ('order', 't8', '1')")
 	began := time.Now()
 	proxy.BeforeSending(func(data []byte) {
-		if bytes.Contains(data, []byte(`"public"."t`)) {
+		// Statements that travel together fill several chunks, and end with the first that fails.
+		isAlone := bytes.Contains(data, []byte(`"public"."t`)) && !bytes.Contains(data, []byte("TO apart"))
+		if isAlone || bytes.Contains(data, []byte("SAVEPOINT apart")) {
 			tries.Add(1)
 		}
 	})

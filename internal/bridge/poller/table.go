@@ -53,6 +53,8 @@ type table struct {
 	paused bool
 	agreement
 	*progress
+	// ahead is what searchAhead has found. It is zero once the table's group has had its turn in the pass.
+	ahead foundAhead
 	// skippedPages remembers the rows that wait behind parked rows, so that readPaged need not fetch them for each batch.
 	skippedPages skippedPages
 	// limit is the most rows that the next batch reads. It is below poll.batch while rows are large or the stream is full.
