@@ -3,6 +3,7 @@ package outboxsql
 import (
 	"context"
 	"fmt"
+	"maps"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
@@ -27,6 +28,11 @@ func (l Layout) Retyped(former Layout) string {
 		}
 	}
 	return ""
+}
+
+// Equal reports whether two layouts have the same mark, columns and types.
+func (l Layout) Equal(other Layout) bool {
+	return l.Mark == other.Mark && maps.Equal(l.types, other.types)
 }
 
 // ReadLayout reads the layout from the catalog. It is empty if the table does not exist, and its Mark is zero without that column.

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
 )
@@ -29,13 +31,26 @@ const SmallTable = 16 << 20
 
 // ReadActivity reads the statistics and the catalog, and no row.
 func ReadActivity(ctx context.Context, q Querier, table string) (a Activity, err error) {
-	query := `SELECT ` + bytesSQL + `, sum(pg_stat_get_tuples_updated(id))::bigint, sum(pg_stat_get_dead_tuples(id))::bigint,
+	err = a.scan(q.QueryRow(ctx, activitySQL(), Quote(table)), table)
+	return a, err
+}
+
+// Queue adds the query of ReadActivity to a batch, which then fills a.
+func (a *Activity) Queue(batch *pgx.Batch, table string) {
+	batch.Queue(activitySQL(), Quote(table)).QueryRow(func(row pgx.Row) error { return a.scan(row, table) })
+}
+
+func activitySQL() string {
+	return `SELECT ` + bytesSQL + `, sum(pg_stat_get_tuples_updated(id))::bigint, sum(pg_stat_get_dead_tuples(id))::bigint,
 		(SELECT relkind = 'p' FROM pg_class WHERE oid = $1::text::regclass), clock_timestamp()
 		FROM (` + pgcatalog.Parts("$1::text::regclass") + ") AS part"
-	if err := q.QueryRow(ctx, query, Quote(table)).Scan(&a.Bytes, &a.Updates, &a.Dead, &a.Partitioned, &a.At); err != nil {
-		return a, fmt.Errorf("read size of %s: %w", table, err)
+}
+
+func (a *Activity) scan(row pgx.Row, table string) error {
+	if err := row.Scan(&a.Bytes, &a.Updates, &a.Dead, &a.Partitioned, &a.At); err != nil {
+		return fmt.Errorf("read size of %s: %w", table, err)
 	}
-	return a, nil
+	return nil
 }
 
 // newestRows and newestPages limit how much of a table NewestRows selects.
@@ -66,10 +81,12 @@ func NewestRows(ctx context.Context, q Querier, t *Table) (string, error) {
 // mayReadSQL is the condition of MayRead for the row t of pg_class.
 const mayReadSQL = "has_schema_privilege(t.relnamespace, 'USAGE') AND has_table_privilege(t.oid, 'SELECT') AND NOT row_security_active(t.oid)"
 
+// mayReadQuery is the query of MayRead for the table $1.
+const mayReadQuery = "SELECT coalesce(bool_and(" + mayReadSQL + "), false) FROM pg_class t WHERE t.oid = (" + oidOfName + ")"
+
 // MayRead reports whether the table exists, and the role may read every row of it.
 func MayRead(ctx context.Context, q Querier, table string) (may bool, err error) {
-	const query = "SELECT coalesce(bool_and(" + mayReadSQL + "), false) FROM pg_class t WHERE t.oid = (" + oidOfName + ")"
-	err = q.QueryRow(ctx, query, table).Scan(&may)
+	err = q.QueryRow(ctx, mayReadQuery, table).Scan(&may)
 	return may, err
 }
 

@@ -152,18 +152,58 @@ func (s *Sum) Skip(why string, behind slotmonitor.Number) {
 	s.skipped = true
 }
 
-// Add counts a table. After an error, sum is as it was.
+func (s *Sum) add(one slotmonitor.Backlog, a outboxsql.Activity) {
+	s.backlog.Add(one)
+	s.dead += a.Dead
+}
+
+// Reading is what PostgreSQL has said about the backlog of a table.
+type Reading struct {
+	activity outboxsql.Activity
+	began    time.Time
+	rows     int
+	age      *float64
+}
+
+// QueueReading adds the statements that count a table to a batch, which then fills the result. They change settings until the transaction
+// ends. The table must have the index of unpublished rows.
+func QueueReading(batch *pgx.Batch, t Table) *Reading {
+	r := &Reading{began: time.Now()}
+	r.activity.Queue(batch, t.Described.Name)
+	queueByIndex(batch, t, t.SQL.Count(), countTo+1, &r.rows, &r.age)
+	return r
+}
+
+// Add counts a table. It reads no published row of a large one. After an error, sum is as it was.
 func (c *Counter) Add(ctx context.Context, sql *pgx.Conn, t Table, sum *Sum) error {
 	activity, err := outboxsql.ReadActivity(ctx, sql, t.Described.Name)
 	if err != nil {
 		return err
 	}
-	one, err := c.count(ctx, sql, t, activity)
-	if err != nil {
+	if !t.SQL.CountsCheaply(activity, t.FindsPending) {
+		why := t.Name + " is large, and has no index of unpublished rows; tidegate doctor prints it"
+		sum.add(slotmonitor.Backlog{Rows: slotmonitor.Unknown(), Age: t.Behind, Why: why}, activity)
+		return nil
+	}
+	r := &Reading{activity: activity, began: time.Now()}
+	if err := byIndex(ctx, sql, t, t.SQL.Count(), countTo+1, &r.rows, &r.age); err != nil {
 		return err
 	}
-	sum.backlog.Add(one)
-	sum.dead += activity.Dead
+	return c.AddReading(ctx, sql, t, r, sum)
+}
+
+// AddReading is Add for a table that has been read.
+func (c *Counter) AddReading(ctx context.Context, sql *pgx.Conn, t Table, r *Reading, sum *Sum) (err error) {
+	one := slotmonitor.Backlog{Rows: slotmonitor.Number(min(r.rows, countTo)), More: r.rows > countTo}
+	if r.age != nil {
+		one.Age = slotmonitor.Number(*r.age)
+	} else if r.rows > 0 {
+		one.Age = slotmonitor.Unknown()
+	}
+	if one.Waited, err = c.waited(ctx, sql, t, one, r.began); err != nil {
+		return err
+	}
+	sum.add(one, r.activity)
 	return nil
 }
 
@@ -177,36 +217,16 @@ func (c *Counter) Total(ctx context.Context, sql *pgx.Conn, sum *Sum) (all slotm
 	return all, err
 }
 
-// count returns the backlog of one table. It reads no published row of a large one.
-func (c *Counter) count(ctx context.Context, sql *pgx.Conn, t Table, a outboxsql.Activity) (one slotmonitor.Backlog, err error) {
-	if !t.SQL.CountsCheaply(a, t.FindsPending) {
-		why := t.Name + " is large, and has no index of unpublished rows; tidegate doctor prints it"
-		return slotmonitor.Backlog{Rows: slotmonitor.Unknown(), Age: t.Behind, Why: why}, nil
-	}
-	var (
-		rows int
-		age  *float64
-	)
-	began := time.Now()
-	if err := byIndex(ctx, sql, t, t.SQL.Count(), countTo+1, &rows, &age); err != nil {
-		return one, err
-	}
-	one.Rows, one.More = slotmonitor.Number(min(rows, countTo)), rows > countTo
-	if age != nil {
-		one.Age = slotmonitor.Number(*age)
-	} else if rows > 0 {
-		one.Age = slotmonitor.Unknown()
-	}
-	one.Waited, err = c.waited(ctx, sql, t, one, began)
-	return one, err
-}
-
 // byIndex runs a count. Statistics from the time of a backlog would make the planner read the whole table.
 func byIndex(ctx context.Context, sql *pgx.Conn, t Table, count string, limit int, results ...any) error {
+	var together pgx.Batch // one implicit transaction
+	queueByIndex(&together, t, count, limit, results...)
+	return pgsession.SendBatch(ctx, sql, &together)
+}
+
+func queueByIndex(batch *pgx.Batch, t Table, count string, limit int, results ...any) {
 	// A poller's connection has other settings than these.
 	usual := []string{"enable_seqscan = off", "jit = off", "enable_sort = on", "enable_bitmapscan = on"}
-	var together pgx.Batch // one implicit transaction
-	together.Queue(outboxsql.SetLocal(append(usual, t.SQL.Settings()...)...))
-	together.Queue(count, limit).QueryRow(func(row pgx.Row) error { return row.Scan(results...) })
-	return pgsession.SendBatch(ctx, sql, &together)
+	batch.Queue(outboxsql.SetLocal(append(usual, t.SQL.Settings()...)...))
+	batch.Queue(count, limit).QueryRow(func(row pgx.Row) error { return row.Scan(results...) })
 }

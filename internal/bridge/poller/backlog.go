@@ -2,7 +2,11 @@ package poller
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"time"
+
+	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/polled"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
@@ -30,6 +34,11 @@ func (c *chores) countBacklog(ctx context.Context) (all slotmonitor.Backlog, err
 	if err := c.db.setPolling(ctx, true); err != nil { // with the short lock_timeout, a locked outbox cannot stop the chores
 		return all, err
 	}
+	readings, err := c.readAhead(ctx)
+	if err != nil {
+		return all, err
+	}
+
 	var sum polled.Sum
 	for _, t := range c.tables {
 		if err := c.presence.show(ctx, c.res, c.db.Conn); err != nil {
@@ -38,7 +47,12 @@ func (c *chores) countBacklog(ctx context.Context) (all slotmonitor.Backlog, err
 		if !c.setbacks.has(t) {
 			counted := t.adopted.Table
 			counted.Behind = t.timeBehind(c.parked)
-			failure := c.counter.Add(ctx, c.db.Conn, counted, &sum)
+			var failure error
+			if r := readings[t]; r != nil {
+				failure = c.counter.AddReading(ctx, c.db.Conn, counted, r, &sum)
+			} else {
+				failure = c.counter.Add(ctx, c.db.Conn, counted, &sum)
+			}
 			if failure == nil {
 				continue
 			}
@@ -51,6 +65,23 @@ func (c *chores) countBacklog(ctx context.Context) (all slotmonitor.Backlog, err
 		}
 	}
 	return c.counter.Total(ctx, c.db.Conn, &sum)
+}
+
+// readAhead reads the backlogs of the outboxes that can travel together. The others are missing from its result.
+func (c *chores) readAhead(ctx context.Context) (map[*table]*polled.Reading, error) {
+	all := map[*table]*polled.Reading{}
+	for group := range slices.Chunk(c.tables, groupSize) {
+		group = c.worker.companions(group, func(t *table) bool { return t.sql.Indexed })
+		read := map[*table]*polled.Reading{}
+		took, err := c.worker.sendTogether(ctx, group, func(batch *pgx.Batch, t *table) { read[t] = polled.QueueReading(batch, t.adopted.Table) })
+		if err != nil {
+			return nil, err
+		}
+		if took != nil {
+			maps.Copy(all, read)
+		}
+	}
+	return all, nil
 }
 
 // timeBehind returns the lag of an outbox in seconds. That is the longer of two times: since when its batches have left rows

@@ -4,6 +4,8 @@ import (
 	"context"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 )
 
@@ -47,6 +49,34 @@ func (t *table) checkTable(ctx context.Context) (usable bool, err error) {
 	}
 	_, err = t.db.Exec(ctx, "commit")
 	return err == nil, err
+}
+
+// lockAhead takes the locks of those outboxes of a group for which checkTable soon would, and compares their columns. It needs two round
+// trips for all. An outbox that has failed or changed is left to checkTable.
+func (c *chores) lockAhead(ctx context.Context, group []*table) error {
+	const lead = lockEvery / 10 // so that no check becomes due while the group is polled
+	group = c.worker.companions(group, func(t *table) bool { return c.mayPoll(t) && time.Since(t.lockedAt) >= lockEvery-lead })
+	var specs []outboxsql.Spec
+	took, err := c.worker.sendTogether(ctx, group, func(batch *pgx.Batch, t *table) {
+		t.lockSoon()
+		specs = append(specs, t.described.Spec)
+		batch.Queue(t.described.Lock())
+	})
+	if took == nil {
+		return err
+	}
+
+	reading, limit := newTimeLimit(ctx, c.whyOverdue)
+	layouts, err := outboxsql.ReadLayouts(reading, c.db.Conn, specs)
+	if err = limit.end(reading, inPostgres(reading, err)); err != nil && (c.db.IsClosed() || !concernsOneOutbox(err)) {
+		return err
+	}
+	for _, t := range group {
+		if now, found := layouts[t.described.Name]; found && now.Equal(t.layout) {
+			t.lockedAt = time.Now()
+		}
+	}
+	return nil
 }
 
 // lockSoon makes the next checkTable take the table's locks.

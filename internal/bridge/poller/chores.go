@@ -6,6 +6,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/tidegate-cdc/tidegate/internal/bridge/bucket"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/polled"
@@ -21,6 +23,8 @@ type firstWorker interface {
 	open(context.Context) error
 	beginPass(ctx context.Context, checkMapping func(*table) error) error
 	pass(context.Context, aheadFunc, pollFunc) (passResult, error)
+	companions(tables []*table, wanted func(*table) bool) []*table
+	sendTogether(ctx context.Context, tables []*table, queue func(*pgx.Batch, *table)) (took []time.Duration, err error)
 	searchAhead(ctx context.Context, tables []*table, mayPoll func(*table) bool) error
 	isPollable(*table) bool
 	poll(context.Context, *table) (n int, again bool, err error)
@@ -164,6 +168,10 @@ func (c *chores) afterPass(ctx context.Context) error {
 
 // askAhead is the aheadFunc of the first worker.
 func (c *chores) askAhead(ctx context.Context, group []*table) error {
+	c.extendLull(0)
+	if err := c.lockAhead(ctx, group); err != nil {
+		return err
+	}
 	c.extendLull(0)
 	return c.worker.searchAhead(ctx, group, c.mayPoll)
 }

@@ -59,7 +59,7 @@ func (w *worker) sendTogether(ctx context.Context, tables []*table, queue func(*
 	}
 	t := tables[min(len(took), len(tables)-1)]
 	if err := w.contain(ctx, t, err); err != nil {
-		return nil, fmt.Errorf("publish rows of %s: %w", t.Table.Name, err)
+		return nil, fmt.Errorf("poll %s: %w", t.Table.Name, err)
 	}
 	return nil, nil
 }
