@@ -1,6 +1,6 @@
 # The benchmarks. The Makefile includes this file after suites.mk, which names the releases.
 
-.PHONY: bench bench-durable bench-cluster bench-layers bench-start bench-cost bench-outboxes bench-spill bench-growth bench-tables bench-stages bench-subjects bench-recover bench-deliver
+.PHONY: bench bench-durable bench-cluster bench-layers bench-start bench-cost bench-outboxes bench-tenants bench-spill bench-growth bench-tables bench-stages bench-subjects bench-recover bench-deliver
 
 # The last release takes turns with today's build.
 BESIDE := -released $(LAST) -rows 100000 -rounds $(or $(ROUNDS),7)
@@ -37,6 +37,9 @@ KINDS := wal,poll
 bench-outboxes: servers build $(LAST)/tidegate ## count round trips and requests with many outboxes, beside the last release up to RIVAL of them (OUTBOXES=1,50,200 KINDS=wal,poll IDLE=60s RIVAL=50)
 	bench/run -outboxes $(OUTBOXES) -kinds $(KINDS) -duration $(or $(IDLE),60s) \
 		-released $(LAST) -rival-outboxes $(or $(RIVAL),50)
+
+bench-tenants: servers build ## measure 10,000 tenants in one outbox, in turn with one tenant, with a slot and with polling
+	bench/run -shapes B -tenants 10000 -rows 100000 -rounds $(or $(ROUNDS),7) -only 'tidegate,one tenant,tidegate polling,one tenant polling'
 
 bench-spill: servers build ## measure the pause of events and the spill files beside a large transaction
 	ROWS=$(or $(ROWS),3000000) bench/run -spill

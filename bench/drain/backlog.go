@@ -77,6 +77,11 @@ func (e *environment) fill(ctx context.Context, s shape) (*backlog, error) {
 			return nil, fmt.Errorf("make outbox: %w", err)
 		}
 	}
+	if s.tenants > 0 {
+		if _, err := e.sql.Exec(ctx, fmt.Sprintf(tenantColumns, s.tenants)); err != nil {
+			return nil, fmt.Errorf("add the tenants to the outbox: %w", err)
+		}
+	}
 	if _, err := e.sql.Exec(ctx, fmt.Sprintf("CREATE PUBLICATION %s FOR TABLE %s WITH (publish = 'insert', publish_via_partition_root = true)",
 		publication, strings.Join(tables, ", "))); err != nil {
 		return nil, fmt.Errorf("make publication: %w", err)

@@ -108,6 +108,9 @@ func (p *pass) bridgeCommand(r rival) (*exec.Cmd, error) {
 	if p.spatial {
 		outbox = spatialOutbox
 	}
+	if p.options.tenants > 0 {
+		outbox = r.sharedOutbox()
+	}
 	text := fmt.Sprintf(bridgeConfig, p.slot, cmp.Or(p.kind, kindSlot), p.pgURL, p.slot, publication, streamName, p.stream.Replicas, p.natsURL, p.options.window, port)
 	for i := range p.tables {
 		text += fmt.Sprintf(outboxConfig, tableName(i), streamName, outbox)

@@ -19,6 +19,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/retry"
 	"github.com/tidegate-cdc/tidegate/internal/sandbox/pgcluster"
@@ -136,7 +137,7 @@ func (e *environment) makeCostRuns(ctx context.Context, o *options) (runs []*cos
 
 // costSchema returns the statements that create an outbox with published rows.
 func costSchema(rows int) string {
-	index := strings.Replace(outboxsql.PollingIndex("public.outbox", "aggregate_id", "seq", true), "CONCURRENTLY", "", 1)
+	index := strings.Replace(outboxsql.PollingIndex("public.outbox", event.Field{Column: "aggregate_id"}, "seq", true), "CONCURRENTLY", "", 1)
 	return fmt.Sprintf(costTable, rows, index)
 }
 

@@ -59,11 +59,14 @@ type rival struct {
 	name, program string
 	env           []string
 	paths         bool // it reads two parts of each event from the JSON of the payload
+	oneTenant     bool // with -tenants, it reads the column in which all rows have the same tenant
 }
 
 // size describes the rows of a backlog.
 type size struct {
 	rows, aggregates, payload, tables int
+	// tenants share the outbox. With 0, it has no column for them.
+	tenants int
 }
 
 // shape is one kind of backlog: how its rows were committed, and their size.
@@ -111,7 +114,7 @@ func (o *options) bridges() []rival { return append([]rival{{name: nameBridge}},
 // bridgesFor returns the bridges that drain a backlog: for events, also one with JSON paths.
 func (o *options) bridgesFor(s shape) []rival {
 	list := o.bridges()
-	if !o.varied && !s.spatial {
+	if !o.varied && !s.spatial && s.tenants == 0 {
 		list = append(list, rival{name: namePaths, program: o.tidegate, paths: true})
 	}
 	return slices.DeleteFunc(list, func(r rival) bool { return o.omits(r.name) })
@@ -215,6 +218,7 @@ func parse(args []string, log io.Writer) (*options, error) {
 	flags.IntVar(&o.aggregates, "aggregates", 10_000, "aggregates that the rows belong to, each with a subject of its own")
 	flags.IntVar(&o.payload, "payload", 316, "bytes of a row's JSON payload")
 	flags.IntVar(&o.tables, "tables", 1, "outbox tables that the rows are spread over")
+	flags.IntVar(&o.tenants, "tenants", 0, "tenants that share the outbox; the same bridge with one tenant takes its turn too")
 	var vary []string
 	flags.Func("vary", "`setting=value,value...`: one backlog for each value of rows, aggregates, payload or tables, and one table of all; repeatable",
 		func(s string) error {
@@ -316,6 +320,9 @@ func (o *options) complete(names, vary []string) (err error) {
 	}
 	if o.duration < time.Second {
 		return fmt.Errorf("duration must be at least 1s")
+	}
+	if o.tenants > 0 {
+		o.rivals = append(o.rivals, rival{name: nameOneTenant, oneTenant: true})
 	}
 	if o.released != "" {
 		o.rivals = append(o.rivals, rival{name: filepath.Base(o.released), program: filepath.Join(o.released, "tidegate")})

@@ -16,6 +16,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/sandbox/pgcluster"
 )
@@ -77,9 +78,12 @@ func (p *pass) polling(ctx context.Context, r rival) (f figures, err error) {
 	if err := p.emptyStream(ctx); err != nil {
 		return f, err
 	}
-	aggregate, outbox := "aggregate_id", `subject: "outbox.{aggregate_type}.{aggregate_id}"`
+	aggregate, outbox := event.Field{Column: "aggregate_id"}, `subject: "outbox.{aggregate_type}.{aggregate_id}"`
 	if p.spatial {
-		aggregate, outbox = "feature_id", spatialOutbox
+		aggregate, outbox = event.Field{Column: "feature_id"}, spatialOutbox
+	}
+	if p.options.tenants > 0 {
+		aggregate, outbox = event.Field{Columns: []string{r.tenantColumn(), "aggregate_id"}}, r.sharedOutbox()
 	}
 	if err := p.fillPolled(ctx, p.rows, outboxsql.PollingIndex("public.polled", aggregate, "seq", true)); err != nil {
 		return f, err

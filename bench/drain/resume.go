@@ -9,6 +9,7 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 )
 
@@ -111,7 +112,7 @@ func (e *environment) resume(ctx context.Context, o *options, kind string, bridg
 
 // prepareForPolling replaces the slot of the backlog by an index of unpublished rows.
 func (p *pass) prepareForPolling(ctx context.Context) error {
-	if _, err := p.sql.Exec(ctx, outboxsql.PollingIndex("public.outbox", "aggregate_id", "seq", true)); err != nil {
+	if _, err := p.sql.Exec(ctx, outboxsql.PollingIndex("public.outbox", event.Field{Column: "aggregate_id"}, "seq", true)); err != nil {
 		return fmt.Errorf("make the index: %w", err)
 	}
 	return p.dropSlot(ctx, p.slot)

@@ -15,6 +15,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/retry"
 )
@@ -101,7 +102,7 @@ func (b backfill) startBridge(ctx context.Context, e *environment, o *options) (
 	if err := e.buildBridge(ctx, o); err != nil {
 		return nil, err
 	}
-	index := strings.Replace(outboxsql.PollingIndex("public.outbox", "aggregate_id", "seq", true), "CONCURRENTLY", "", 1)
+	index := strings.Replace(outboxsql.PollingIndex("public.outbox", event.Field{Column: "aggregate_id"}, "seq", true), "CONCURRENTLY", "", 1)
 	script := fmt.Sprintf(costTable+`;
 CREATE TABLE other (n int, note text);
 CREATE ROLE bridge LOGIN SUPERUSER;

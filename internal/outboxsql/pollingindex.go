@@ -21,10 +21,10 @@ const indexComment = "tidegate polls with this index. Caution: " + sqlcaution.In
 const hasUnstableText = "y.typcategory IN ('E', 'D')"
 
 // PollingIndex returns the statement that creates the index of unpublished rows on a table without partitions and with the usual mark, or
-// none. id is the column of the aggregate's id, and order the one that orders the rows.
-func PollingIndex(table, id, order string, marks bool) string {
+// none. id has the aggregate's id, and order is the column that orders the rows.
+func PollingIndex(table string, id event.Field, order string, marks bool) string {
 	x := pendingIndexOf(Spec{Table: &event.Table{Name: table}, Marks: marks})
-	return x.create(x.keys(event.Field{Column: id}, ident(order), plainMark), true, true)
+	return x.create(x.keys(id, ident(order), plainMark), true, true)
 }
 
 // pendingIndex builds the SQL that finds and creates the index of a table's unpublished rows.

@@ -15,6 +15,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/operate/doctor"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
@@ -261,7 +262,7 @@ func tableCases() []fixCase {
 			s.set("outboxes", append(s.config["outboxes"].([]any), map[string]any{"table": name + ".eu", "subject": name + ".eu"}))
 		}, want: expected{check: "owner", level: doctor.Fail, seen: "inherits from outbox", byHand: func(s *setup) { s.set("outboxes", s.config["outboxes"].([]any)[:1]) }}},
 		{name: "child without an index", own: true, do: func(s *setup) {
-			s.exec("CREATE TABLE eu () INHERITS (outbox);" + strings.Replace(outboxsql.PollingIndex(s.get("source.name")+".outbox", "aggregate_id", "id", false), "CONCURRENTLY", "", 1))
+			s.exec("CREATE TABLE eu () INHERITS (outbox);" + strings.Replace(outboxsql.PollingIndex(s.get("source.name")+".outbox", event.Field{Column: "aggregate_id"}, "id", false), "CONCURRENTLY", "", 1))
 			s.set("source.kind", "poll")
 			s.set("poll.published", "delete")
 		}, want: expected{check: "polling", level: doctor.Warn, seen: "no index"}},

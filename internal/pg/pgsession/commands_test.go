@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/sandbox/audit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
@@ -46,7 +47,7 @@ func TestCommandsWorkThroughAPooler(t *testing.T) {
 			}
 			run(config, "migrate up --partition daily")
 			run("", "init -o - --url "+pooled)
-			testkit.Exec(t, admin, strings.Replace(outboxsql.PollingIndex("public.outbox", "aggregate_id", "seq", true), "CONCURRENTLY ", "", 1))
+			testkit.Exec(t, admin, strings.Replace(outboxsql.PollingIndex("public.outbox", event.Field{Column: "aggregate_id"}, "seq", true), "CONCURRENTLY ", "", 1))
 			bridge := program.Start(t, testkit.Call{Args: []string{"run"}, Config: config})
 			bridge.WaitReady(t, time.Minute)
 			publish()
