@@ -136,6 +136,27 @@ func TestTooLargeGeometryIsOmittedButKeepsBBoxAndCell(t *testing.T) {
 	}
 }
 
+// The centroid of a U lies in its gap, and so in another cell than any point on it.
+func TestATooLargeGeometryHasTheRoutingPointOfASmallOne(t *testing.T) {
+	f := newFixture(t, "id int PRIMARY KEY, version int, geom geometry")
+	f.exec(`INSERT INTO features VALUES (1, 7, 'SRID=4326;POLYGON((10 50,13 50,13 53,12 53,12 51,11 51,11 53,10 53,10 50))')`)
+	for _, mode := range []geometry.PointMode{geometry.Surface, geometry.Centroid} {
+		roomy := f.table
+		roomy.Point = mode
+		narrow := roomy
+		narrow.MaxBytes = 1
+		small, large := f.row("1", "7"), f.row("1", "7")
+		small.Table, large.Table = &roomy, &narrow
+		f.batch(small, large)
+
+		want, got := small.Feature, large.Feature
+		inGap := got.Lon > 11 && got.Lon < 12 && got.Lat > 51
+		if got.Status != geometry.StatusOmittedTooLarge || got.Lon != want.Lon || got.Lat != want.Lat || inGap != (mode == geometry.Centroid) {
+			t.Errorf("mode %d: %q at %v %v, want it omitted at %v %v", mode, got.Status, got.Lon, got.Lat, want.Lon, want.Lat)
+		}
+	}
+}
+
 // PostGIS crashes the server if it is asked for a point on some geometries with an empty member.
 func TestLargeGeometryWithAnEmptyMemberDoesNotCrashPostGIS(t *testing.T) {
 	f := newFixture(t, "id int PRIMARY KEY, version int, geom geometry")
