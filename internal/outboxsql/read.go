@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/jackc/pgx/v5"
 
@@ -27,14 +28,28 @@ func (t *Table) All() string { return List(t.names(), Column) }
 // Read calls each with every Unpublished row, in the table's order. A row is valid only during the call, and has
 // only Binding, Values and Omitted.
 // If a rewrite hides rows from the snapshot, Read fails before the first call, so that no row overtakes a hidden one.
-func Read(ctx context.Context, tx pgx.Tx, s Spec, each func(Row) error) error {
-	t, err := OpenToRead(ctx, tx, s)
+// known is the table as it was opened earlier in the snapshot of tx, or nil.
+func Read(ctx context.Context, tx pgx.Tx, s Spec, known *Table, each func(Row) error) error {
+	var (
+		batch   pgx.Batch
+		columns []event.Column
+	)
+	batch.Queue(s.noRows()).Query(func(rows pgx.Rows) (err error) {
+		columns, err = columnsOf(rows)
+		return err
+	})
+	hidesRows := compareFiles(&batch, s.Name, "pg_relation_size(oid) > 0") // a newer snapshot would find no rows in empty files either
+	if err := tx.SendBatch(ctx, &batch).Close(); err != nil {
+		return fmt.Errorf("read table %s: %w", s.Name, err)
+	}
+	t, err := reopen(ctx, tx, s, columns, known)
 	if err != nil {
 		return err
 	}
-	if err := requireNoHiddenRows(ctx, tx, t.Name); err != nil {
+	if err := hidesRows(); err != nil {
 		return err
 	}
+
 	sql := "SELECT " + t.All() + t.From() + " WHERE " + t.Unpublished()
 	order, unordered := t.Order()
 	if unordered != nil { // a table without such rows needs no order
@@ -142,11 +157,19 @@ func readOne(ctx context.Context, conn *pgx.Conn, s Spec, key string, args []any
 }
 
 // resultColumns is Columns for a reader of rows: it fails as reading them would, and keeps the table from changing until tx ends.
-func resultColumns(ctx context.Context, tx pgx.Tx, s Spec) (columns []event.Column, err error) {
-	rows, err := tx.Query(ctx, "SELECT *"+s.From()+" LIMIT 0", pgx.QueryExecModeExec)
+func resultColumns(ctx context.Context, tx pgx.Tx, s Spec) ([]event.Column, error) {
+	rows, err := tx.Query(ctx, s.noRows(), pgx.QueryExecModeExec)
 	if err != nil {
 		return nil, err
 	}
+	return columnsOf(rows)
+}
+
+// noRows returns a query that has all columns of the table.
+func (s Spec) noRows() string { return "SELECT *" + s.From() + " LIMIT 0" }
+
+// columnsOf closes a result, and returns its columns.
+func columnsOf(rows pgx.Rows) (columns []event.Column, err error) {
 	rows.Close()
 	for _, f := range rows.FieldDescriptions() {
 		columns = append(columns, event.Column{Name: f.Name, TypeOID: f.DataTypeOID})
@@ -160,7 +183,17 @@ func OpenToRead(ctx context.Context, tx pgx.Tx, s Spec) (*Table, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read table %s: %w", s.Name, err)
 	}
-	return only(openAll(ctx, tx, []Spec{s}, map[string][]event.Column{s.Name: columns}))
+	return reopen(ctx, tx, s, columns, nil)
+}
+
+// reopen is Open for a table whose present columns were read. If known has the same, the catalog is not read again. known may be nil.
+func reopen(ctx context.Context, tx pgx.Tx, s Spec, columns []event.Column, known *Table) (*Table, error) {
+	if known == nil || !slices.Equal(columns, known.Binding.Columns()) {
+		return only(openAll(ctx, tx, []Spec{s}, map[string][]event.Column{s.Name: columns}))
+	}
+	t := *known
+	t.Spec = s
+	return &t, checkWithServer(ctx, tx, &t, map[string]bool{})
 }
 
 // IsTrue reports whether a condition that was selected is true.

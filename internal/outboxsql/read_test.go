@@ -26,7 +26,7 @@ func read(t *testing.T, url, name, orderBy string) (ids []string, err error) {
 	}
 	defer func() { _ = tx.Rollback(ctx) }()
 	outbox := outboxsql.Spec{Table: &event.Table{Name: "public." + name, Kind: event.KindEvent}, OrderBy: strings.Fields(orderBy)}
-	err = outboxsql.Read(ctx, tx, outbox, func(read outboxsql.Row) error {
+	err = outboxsql.Read(ctx, tx, outbox, nil, func(read outboxsql.Row) error {
 		b, row := read.Binding, read.Values
 		var ev event.Event
 		if err := b.Fill(&ev, row); err != nil {

@@ -30,30 +30,33 @@ func readFiles(ctx context.Context, q Querier, table string) (f files, err error
 }
 
 // RequireCurrent returns an error if the table was rewritten or replaced after the snapshot of tx was taken. It then looks empty, or
-// changed. tx must have read the table, so that it holds a lock.
-func RequireCurrent(ctx context.Context, tx pgx.Tx, table string) error {
-	return requireSameFiles(ctx, tx, table, "true")
+// changed. tx must have read the table, so that it holds a lock. The statements of then follow in the same round trip, also for such a table.
+func RequireCurrent(ctx context.Context, tx pgx.Tx, table string, then ...string) error {
+	var batch pgx.Batch
+	rewritten := compareFiles(&batch, table, "true")
+	for _, statement := range then {
+		batch.Queue(statement)
+	}
+	if err := tx.SendBatch(ctx, &batch).Close(); err != nil {
+		return fmt.Errorf("read the files of %s: %w", table, err)
+	}
+	return rewritten()
 }
 
-// requireNoHiddenRows is RequireCurrent, but allows new files that are empty. A newer snapshot would find no rows in them either.
-func requireNoHiddenRows(ctx context.Context, tx pgx.Tx, table string) error {
-	return requireSameFiles(ctx, tx, table, "pg_relation_size(oid) > 0")
-}
-
-// requireSameFiles compares pg_class, which shows the snapshot, with functions that show the present. matters is a condition for the
-// table or partition that has a new file.
-func requireSameFiles(ctx context.Context, tx pgx.Tx, table, matters string) error {
+// compareFiles queues a query that compares pg_class, which shows the snapshot, with functions that show the present. matters is a condition for the
+// table or partition that has a new file. Once the batch was sent, rewritten returns a *RewrittenError or nil.
+func compareFiles(batch *pgx.Batch, table, matters string) (rewritten func() error) {
 	query := `SELECT to_regclass($2)::oid IS DISTINCT FROM (` + oidOfName + `) OR EXISTS (
 		SELECT FROM (` + pgcatalog.Parts("to_regclass($2)") + `) AS part
 		 WHERE (SELECT CASE WHEN relfilenode <> pg_relation_filenode(oid) THEN ` + matters + ` END FROM pg_class WHERE oid = part.id))`
 	var stale bool
-	if err := tx.QueryRow(ctx, query, table, Quote(table)).Scan(&stale); err != nil {
-		return fmt.Errorf("read the files of %s: %w", table, err)
+	batch.Queue(query, table, Quote(table)).QueryRow(func(row pgx.Row) error { return row.Scan(&stale) })
+	return func() error {
+		if stale {
+			return &RewrittenError{table}
+		}
+		return nil
 	}
-	if stale {
-		return &RewrittenError{table}
-	}
-	return nil
 }
 
 // RewrittenError means that a table was truncated, rewritten or replaced after a snapshot was taken.

@@ -31,10 +31,17 @@ func TestReadFailsBeforeItsFirstRowIfRowsAreHiddenFromTheSnapshot(t *testing.T) 
 			if err != nil {
 				t.Fatal(err)
 			}
+			outbox := outboxsql.Spec{Table: &event.Table{Name: "public.t", Kind: event.KindEvent}}
+			known, err := outboxsql.Open(t.Context(), tx, outbox)
+			if err != nil {
+				t.Fatal(err)
+			}
 			testkit.Exec(t, url, c.change)
 			rows := 0
-			outbox := outboxsql.Spec{Table: &event.Table{Name: "public.t", Kind: event.KindEvent}}
-			err = outboxsql.Read(t.Context(), tx, outbox, func(outboxsql.Row) error {
+			err = outboxsql.Read(t.Context(), tx, outbox, known, func(row outboxsql.Row) error {
+				if added := len(row.Values) > len(known.Binding.Columns()); added != (name == "column added") {
+					t.Errorf("the row has the columns %v", row.Binding.Columns())
+				}
 				rows++
 				return nil
 			})

@@ -26,8 +26,7 @@ func SamplePending(ctx context.Context, tx pgx.Tx, t *Table, most int) (ids []st
 			return ids, true, err
 		}
 		share := max(1, most/len(parts))
-		query := fmt.Sprint("SELECT ", t.ID(), t.From(), " WHERE ", And(within, t.Unpublished(), t.ID()+" IS NOT NULL"), " LIMIT ", share)
-		read, err := firstValues(ctx, tx, query)
+		read, err := firstValues(ctx, tx, t.somePending(within, share))
 		ids = append(ids, read...)
 		if err != nil {
 			return ids, true, err
@@ -35,6 +34,30 @@ func SamplePending(ctx context.Context, tx pgx.Tx, t *Table, most int) (ids []st
 		more = more || len(read) == share
 	}
 	return ids, more, nil
+}
+
+// SampleWhole is SamplePending for a table without parts, whose OID is given. It sends the statements of first before its own, in one round
+// trip. PostgreSQL converts the ids, so the database must need no charset.Charset.
+func SampleWhole(ctx context.Context, tx pgx.Tx, t *Table, oid uint32, most int, first ...string) (ids []string, more bool, err error) {
+	var batch pgx.Batch
+	for _, statement := range first {
+		batch.Queue(statement)
+	}
+	batch.Queue(t.somePending(fmt.Sprint("t.tableoid = ", oid), most)).Query(func(rows pgx.Rows) error {
+		var id string
+		_, err := pgx.ForEachRow(rows, []any{&id}, func() error {
+			ids = append(ids, id)
+			return nil
+		})
+		return err
+	})
+	err = tx.SendBatch(ctx, &batch).Close()
+	return ids, err != nil || len(ids) == most, err
+}
+
+// somePending returns a query for the ids of some pending rows that meet a condition.
+func (t *Table) somePending(within string, most int) string {
+	return fmt.Sprint("SELECT ", t.ID(), t.From(), " WHERE ", And(within, t.Unpublished(), t.ID()+" IS NOT NULL"), " LIMIT ", most)
 }
 
 // IDIn returns the id in a row that has all columns of a binding. It is nil for NULL.

@@ -66,6 +66,13 @@ var AsReplicated = []string{
 	"SET LOCAL IntervalStyle = 'postgres'",
 }
 
+// Savepoint and Unlock let one transaction read many tables in turn. Unlock releases the locks that were taken since Savepoint, and recovers from an
+// error. The savepoint stays, so it is set only once.
+const (
+	Savepoint = "SAVEPOINT unlocked"
+	Unlock    = "ROLLBACK TO unlocked"
+)
+
 // WithoutSorting makes the planner take an index that has the order of a query, whatever the statistics say. It needs jit = off.
 const WithoutSorting = "enable_sort = off"
 
@@ -78,12 +85,8 @@ func SetLocal(settings ...string) string {
 }
 
 func prepare(ctx context.Context, tx pgx.Tx, first ...string) error {
-	for _, statement := range append(first, SetLocal(AsReplicated...)) {
-		if _, err := tx.Exec(ctx, statement); err != nil {
-			return err
-		}
-	}
-	return nil
+	_, err := tx.Exec(ctx, strings.Join(append(first, SetLocal(AsReplicated...)), "; "))
+	return err
 }
 
 // Reading calls read in a read-only transaction with the settings AsReplicated, and with further ones as in SetLocal.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -23,12 +24,10 @@ func CloseSQL(ctx context.Context, sql *pgx.Conn) { _ = sql.Close(context.Withou
 // CountAll runs a query that counts rows. Row security is off, so a role that may not
 // see every row gets an error instead of a lower count.
 func CountAll(ctx context.Context, sql *pgx.Conn, query string, args ...any) (n int64, err error) {
-	err = pgx.BeginFunc(ctx, sql, func(tx pgx.Tx) error {
-		if _, err := tx.Exec(ctx, "SET LOCAL row_security = off"); err != nil {
-			return err
-		}
-		return tx.QueryRow(ctx, query, args...).Scan(&n)
-	})
+	var batch pgx.Batch // it is one transaction
+	batch.Queue(outboxsql.SetLocal("row_security = off"))
+	batch.Queue(query, args...).QueryRow(func(row pgx.Row) error { return row.Scan(&n) })
+	err = pgsession.SendBatch(ctx, sql, &batch)
 	return n, err
 }
 

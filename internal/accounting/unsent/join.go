@@ -45,6 +45,8 @@ type Recorder struct {
 	// metLock is set once describe has run into a lock timeout. For further outboxes it then waits only 5 ms, so that a migration that
 	// locks many of them cannot hold up the start.
 	metLock bool
+	// inSnapshot holds what Snapshot shows of all outboxes, once attachments has read it. Unlike the present catalog, it cannot change.
+	inSnapshot map[string]outboxsql.Surveyed
 }
 
 // Added reports for each outbox whether the catalog of a checkpoint lacks it, so that the slot has not published it. The result is nil if
@@ -298,7 +300,12 @@ func (r *Recorder) unprovenByOldRecords(ctx context.Context, o *source.Outbox, t
 // The boundary lists the partitions that are attached now, none of them as unsent. With early, they are marked as not examined, so that
 // tidegate maintain examines them before it drops one. If the settings leave out any rows, Withheld holds those that are not pending now.
 func (r *Recorder) read(ctx context.Context, t *outboxsql.Table, where string, early bool) (b outboxsql.Boundary, rows outboxsql.RowSet, err error) {
-	if b, err = outboxsql.NewBoundary(ctx, r.SQL, t); err != nil {
+	if r.Snapshot != "" { // if the table is replaced meanwhile, the copy begins again, and so does this
+		b, err = t.BoundaryAsOpened()
+	} else {
+		b, err = outboxsql.NewBoundary(ctx, r.SQL, t)
+	}
+	if err != nil {
 		return b, rows, err
 	}
 	attached, err := r.attachments(ctx, t)
@@ -324,11 +331,19 @@ func (r *Recorder) attachments(ctx context.Context, t *outboxsql.Table) ([]outbo
 	if r.Snapshot == "" {
 		return outboxsql.Attachments(ctx, r.SQL, t.Name)
 	}
+	if r.inSnapshot != nil && !r.inSnapshot[t.Name].HasParts {
+		return nil, nil
+	}
 	tx, err := beginRead(ctx, r.SQL, r.Snapshot, describeFor)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = tx.Rollback(context.WithoutCancel(ctx)) }()
+	if r.inSnapshot == nil {
+		if r.inSnapshot, err = outboxsql.Survey(ctx, tx, r.Source.OutboxNames()); err != nil {
+			return nil, err
+		}
+	}
 	return outboxsql.Attachments(ctx, tx, t.Name)
 }
 

@@ -24,19 +24,19 @@ import (
 // CopyAll publishes every pending row that the slot's snapshot sees. It is a pipeline.OldRows.
 func CopyAll(ctx context.Context, s *pipeline.Session, from *slot.Created, _ publish.Checkpoint) error {
 	return withSnapshot(ctx, s, from, func(tx pgx.Tx) error {
-		samples := map[*source.Outbox]sample{}
-		for _, o := range s.Resources.Source.Kept() {
-			taken, err := takeSample(ctx, s, tx, o)
-			if err != nil {
-				return err
-			}
-			samples[o] = taken
+		if _, err := tx.Exec(ctx, outboxsql.Savepoint); err != nil {
+			return err
+		}
+		described, _ := s.Resources.Source.Describe(ctx, tx) // after an error, each outbox is opened alone, and reports its own
+		samples, err := takeSamples(ctx, s, tx, described)
+		if err != nil {
+			return err
 		}
 
 		var count int64
 		c := copier{session: s, late: event.LateInitial}
 		for _, o := range s.Resources.Source.Outboxes {
-			err := readAndUnlock(ctx, s, tx, o, func(row outboxsql.Row) error {
+			err := readAndUnlock(ctx, s, tx, o, described.Fitting(o), func(row outboxsql.Row) error {
 				count++
 				if count%100_000 == 0 {
 					s.Log.Info("initial copy", "rows", count, "table", o.Table.Name)
@@ -63,20 +63,16 @@ func CopyAll(ctx context.Context, s *pipeline.Session, from *slot.Created, _ pub
 	})
 }
 
-// readAndUnlock reads an outbox within a savepoint, whose rollback releases the table's locks. Otherwise a migration of this table, and
+// readAndUnlock reads an outbox after outboxsql.Savepoint, and releases the table's locks. Otherwise a migration of this table, and
 // every statement behind it, would wait until all other outboxes are copied.
-func readAndUnlock(ctx context.Context, s *pipeline.Session, tx pgx.Tx, o *source.Outbox, each func(outboxsql.Row) error) error {
-	savepoint, err := tx.Begin(ctx)
-	if err != nil {
+func readAndUnlock(ctx context.Context, s *pipeline.Session, tx pgx.Tx, o *source.Outbox, known *outboxsql.Table, each func(outboxsql.Row) error) error {
+	if err := outboxsql.Read(ctx, tx, o.Spec().Within(s.Resources.Conn.MaxPayload()), known, each); err != nil {
 		return err
 	}
-	if err := outboxsql.Read(ctx, savepoint, o.Spec().Within(s.Resources.Conn.MaxPayload()), each); err != nil {
+	if err := outboxsql.RequireCurrent(ctx, tx, o.Table.Name, outboxsql.Unlock); !warnIfRewritten(s.Log, err) { // Read allows a table that was emptied
 		return err
 	}
-	if err := outboxsql.RequireCurrent(ctx, savepoint, o.Table.Name); err != nil && !warnIfRewritten(s.Log, err) { // Read allows a table that was emptied
-		return err
-	}
-	return savepoint.Rollback(ctx)
+	return nil
 }
 
 // withSnapshot calls do with a transaction that sees the slot's exported snapshot.

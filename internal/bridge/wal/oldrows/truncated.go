@@ -15,6 +15,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/accounting/unsent"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/charset"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
@@ -26,25 +27,40 @@ type sample struct {
 	more bool
 }
 
-// takeSample reads a sample of an outbox, and keeps no lock. It is empty if the table cannot be read quickly: the copy reports its errors.
-func takeSample(ctx context.Context, s *pipeline.Session, tx pgx.Tx, o *source.Outbox) (sample, error) {
-	taken := sample{unread: map[string]bool{}}
-	savepoint, err := tx.Begin(ctx)
-	if err != nil {
-		return taken, err
+// takeSamples reads a sample of each outbox that keeps its rows, and keeps no lock. tx must have outboxsql.Savepoint, and may have failed since.
+// A sample is empty if the table cannot be read quickly: the copy reports its errors.
+func takeSamples(ctx context.Context, s *pipeline.Session, tx pgx.Tx, described source.Described) (map[*source.Outbox]sample, error) {
+	if _, err := tx.Exec(ctx, outboxsql.Unlock); err != nil {
+		return nil, err
 	}
-	var t *outboxsql.Table
-	if _, err = savepoint.Exec(ctx, outboxsql.SetLocal("statement_timeout = 2s")); err == nil {
-		t, err = outboxsql.OpenToRead(ctx, savepoint, o.Spec())
-	}
-	if err == nil {
-		var ids []string
-		ids, taken.more, _ = outboxsql.SamplePending(ctx, savepoint, t, records.MostIDs(s.Resources.Conn))
+	surveyed, _ := outboxsql.Survey(ctx, tx, s.Resources.Source.OutboxNames()) // after an error, each outbox is asked for its partitions
+
+	samples := map[*source.Outbox]sample{}
+	for _, o := range s.Resources.Source.Kept() {
+		ids, more, _ := sampleIDs(ctx, tx, o, described.Fitting(o), surveyed[o.Table.Name], records.MostIDs(s.Resources.Conn))
+		samples[o] = sample{unread: map[string]bool{}, more: more}
 		for _, id := range slices.DeleteFunc(ids, func(id string) bool { return !outboxsql.IsListable(id) }) {
-			taken.unread[id] = true
+			samples[o].unread[id] = true
 		}
 	}
-	return taken, savepoint.Rollback(ctx)
+	_, err := tx.Exec(ctx, outboxsql.Unlock) // this also reports a lost connection
+	return samples, err
+}
+
+// sampleIDs unlocks the outbox before this one, and then does what outboxsql.SamplePending does. t may be nil.
+func sampleIDs(ctx context.Context, tx pgx.Tx, o *source.Outbox, t *outboxsql.Table, s outboxsql.Surveyed, most int) (ids []string, more bool, err error) {
+	timeout := outboxsql.SetLocal("statement_timeout = 2s") // until the next Unlock
+	if t != nil && s.Table != 0 && !s.HasParts && charset.Of(tx.Conn().PgConn()) == nil {
+		return outboxsql.SampleWhole(ctx, tx, t, s.Table, most, outboxsql.Unlock, timeout)
+	}
+
+	if _, err := tx.Exec(ctx, outboxsql.Unlock+"; "+timeout); err != nil {
+		return nil, false, err
+	}
+	if t, err = outboxsql.OpenToRead(ctx, tx, o.Spec()); err != nil {
+		return nil, false, err
+	}
+	return outboxsql.SamplePending(ctx, tx, t, most)
 }
 
 // drop removes a row that the copy has read.

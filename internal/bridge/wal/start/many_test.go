@@ -108,8 +108,18 @@ func (s *tenants) publish(outboxes int) {
 	s.t.Helper()
 	want := inprocess.Messages(s.t, s.js, "OUTBOX") + uint64(outboxes)
 	for i := range outboxes {
-		testkit.Exec(s.t, s.url, fmt.Sprintf("INSERT INTO t%d.outbox (aggregate_type, aggregate_id, event_type, payload) VALUES ('boat', 'b', 'Moved', '1')", i))
+		s.insert(i)
 	}
+	s.awaitMessages(want)
+}
+
+func (s *tenants) insert(outbox int) {
+	s.t.Helper()
+	testkit.Exec(s.t, s.url, fmt.Sprintf("INSERT INTO t%d.outbox (aggregate_type, aggregate_id, event_type, payload) VALUES ('boat', 'b', 'Moved', '1')", outbox))
+}
+
+func (s *tenants) awaitMessages(want uint64) {
+	s.t.Helper()
 	testkit.Eventually(s.t, time.Minute, func() bool { return inprocess.Messages(s.t, s.js, "OUTBOX") == want }, "the rows are stored")
 }
 
@@ -142,6 +152,31 @@ func TestAStartAsksOnceForAllOutboxes(t *testing.T) {
 		if each := (c.many - c.few) / (many - few); each > c.mostForEach {
 			t.Errorf("%s: %d for each further outbox, want at most %d", what, each, c.mostForEach)
 		}
+	}
+}
+
+func TestAFirstCopyNeedsFewRoundTripsForEachOutbox(t *testing.T) {
+	testkit.CountsCost(t)
+	t.Parallel()
+	const few, many, mostForEach = 2, 32, 13 // 11, and what the watchers ask meanwhile
+	measure := func(outboxes int) (roundTrips int64) {
+		s := newTenants(t, testkit.SharedPostgres(t), outboxes)
+		for i := range outboxes {
+			s.insert(i)
+		}
+		cfg := s.config("app", 0, outboxes, "")
+		cfg.Slot.Snapshot = "publish"
+		s.run(cfg, func() {
+			s.awaitMessages(uint64(outboxes))
+			roundTrips = s.roundTrips.Load()
+		})
+		return roundTrips
+	}
+	ofFew, ofMany := measure(few), measure(many)
+
+	t.Logf("%d round trips with %d outboxes, %d with %d", ofFew, few, ofMany, many)
+	if each := (ofMany - ofFew) / (many - few); each > mostForEach {
+		t.Errorf("%d round trips for each further outbox, want at most %d", each, mostForEach)
 	}
 }
 

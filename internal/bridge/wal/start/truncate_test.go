@@ -17,6 +17,7 @@ func TestRowsThatAreTruncatedBeforeTheirCopyAreReported(t *testing.T) {
 		"emptied":           "TRUNCATE part",
 		"filled again":      "TRUNCATE part; INSERT INTO second VALUES (3)",
 		"partition dropped": "DROP TABLE part",
+		"no partitions":     "TRUNCATE second",
 	} {
 		t.Run(name, func(t *testing.T) {
 			if name == "emptied" { // a table that is filled again is harder to notice
@@ -24,10 +25,14 @@ func TestRowsThatAreTruncatedBeforeTheirCopyAreReported(t *testing.T) {
 			}
 			t.Parallel()
 			config := strings.Replace(env.Config, "stream: OUTBOX}]", "stream: OUTBOX}, {table: public.second, kind: event, stream: OUTBOX}]", 1)
+			second := "CREATE TABLE second " + numberedColumns + ` PARTITION BY RANGE (id); CREATE TABLE part PARTITION OF second FOR VALUES FROM (0) TO (9);
+				CREATE TABLE rest PARTITION OF second DEFAULT; INSERT INTO second VALUES (1), (2), (10);`
+			if name == "no partitions" {
+				second = "CREATE TABLE second " + numberedColumns + "; INSERT INTO second VALUES (1), (2);"
+			}
 			s := env.New(t, env.Options{
 				Config: config + "slot: {snapshot: publish}\npublish: {max_in_flight_bytes: 1MiB, max_row: 64KiB}\n",
-				Setup: "CREATE TABLE second " + numberedColumns + ` PARTITION BY RANGE (id); CREATE TABLE part PARTITION OF second FOR VALUES FROM (0) TO (9);
-					CREATE TABLE rest PARTITION OF second DEFAULT; INSERT INTO second VALUES (1), (2), (10);
+				Setup: second + `
 					INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload) SELECT 'order', n, 'made', to_jsonb(repeat('x', 30000)) FROM generate_series(1, 150) n`,
 			})
 			// A full stream holds the copy of the first outbox up.
