@@ -203,6 +203,18 @@ func (k Takeover) PendingSince(t *Table) string {
 // MadeByMigrate reports whether tidegate migrate has created the table. A migration leaves an existing table of the same name as it is, so
 // name and columns do not suffice. The table must also have kept one of the settings that the migration gives to autovacuum.
 func MadeByMigrate(ctx context.Context, q Querier, table string) (own bool, err error) {
+	if err := q.QueryRow(ctx, madeByMigrateSQL(), table).Scan(&own); err != nil {
+		return false, fmt.Errorf("read storage parameters of %s: %w", table, err)
+	}
+	return own, nil
+}
+
+// QueueOrigin adds MadeByMigrate and MayRead of a table to a batch, which then fills the results.
+func QueueOrigin(batch *pgx.Batch, table string, own, mayRead *bool) {
+	batch.Queue(madeByMigrateSQL()+", ("+mayReadQuery+")", table).QueryRow(func(row pgx.Row) error { return row.Scan(own, mayRead) })
+}
+
+func madeByMigrateSQL() string {
 	const (
 		named   = "substr($1, strpos($1, '.') + 1) IN ('outbox', 'feature_outbox')"
 		columns = "ARRAY(SELECT attname::text FROM pg_attribute WHERE attrelid = c.oid) @> '{id,seq,event_type,created_at,published_at}'"
@@ -210,9 +222,5 @@ func MadeByMigrate(ctx context.Context, q Querier, table string) (own bool, err 
 			"autovacuum_vacuum_scale_factor=0,autovacuum_vacuum_insert_scale_factor=0,autovacuum_analyze_scale_factor=0}'"
 		untouched = "reloptions @> '{autovacuum_vacuum_insert_threshold=50000,autovacuum_analyze_threshold=20000}'" // also under another name
 	)
-	query := "SELECT EXISTS (SELECT FROM pg_class c WHERE oid IN (" + pgcatalog.Parts("("+oidOfName+")") + ") AND " + Or(untouched, And(named, columns, tuned)) + ")"
-	if err := q.QueryRow(ctx, query, table).Scan(&own); err != nil {
-		return false, fmt.Errorf("read storage parameters of %s: %w", table, err)
-	}
-	return own, nil
+	return "SELECT EXISTS (SELECT FROM pg_class c WHERE oid IN (" + pgcatalog.Parts("("+oidOfName+")") + ") AND " + Or(untouched, And(named, columns, tuned)) + ")"
 }

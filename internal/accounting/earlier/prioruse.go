@@ -4,8 +4,6 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/jackc/pgx/v5"
-
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
@@ -79,13 +77,15 @@ type PolledUse struct {
 	// oldest of these events. Rows that were marked from there on count as this source's.
 	TakesOver bool
 	Began     outboxsql.Beginning
+	// AllPending is set if the table was seen to have only pending rows, so that its takeover is empty. False proves nothing.
+	AllPending bool
 
 	// loss describes the messages that the stream may have lost, although their rows are marked. It is zero if there is no sign of that.
 	loss missing.Loss
 }
 
 // PolledUses is for a polling source that NATS has no record of: it is new, or NATS has lost its data. It returns the PolledUse of each
-// outbox that keeps its rows. gap covers the streams that may lack messages of marked rows, and is nil if there are none.
+// outbox that keeps its rows, fits its mapping and has a mark column. gap covers the streams that may lack messages of marked rows, and is nil if there are none.
 //
 // Both results are nil if another instance has begun to poll meanwhile. Its fresh events and marks would look like the remains of a loss,
 // and it has already recorded what it found.
@@ -95,9 +95,27 @@ func (s Search) PolledUses(ctx context.Context) (uses map[*source.Outbox]PolledU
 		return nil, nil, err
 	}
 	defer source.CloseSQL(ctx, sql)
+
+	// Read the marks before the streams. Another instance marks a row only after it has stored it, so in this order a fresh mark never
+	// seems to lack its message.
+	all, err := s.describeMarks(ctx, sql, s.source.Kept())
+	if err == nil {
+		err = readAhead(ctx, sql, all, true)
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	for _, m := range all {
+		if _, err := m.hasMarked(ctx, sql); err != nil {
+			return nil, nil, fmt.Errorf("look for marked rows of %s: %w", m.table.Name, err)
+		}
+	}
+
 	uses = map[*source.Outbox]PolledUse{}
-	for _, o := range s.source.Kept() {
-		result, err := s.readPolledUse(ctx, sql, o)
+	streams := s.newTracer()
+	for _, m := range all {
+		o := m.outbox
+		result, err := s.readPolledUse(ctx, streams, m)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -124,28 +142,16 @@ func (s Search) PolledUses(ctx context.Context) (uses map[*source.Outbox]PolledU
 const mostFirstIDs = 1000
 
 // readPolledUse compares the marks of an outbox with its stream. In a table that tidegate migrate has made, all marks count as tidegate's.
-// In any other, they may be a former relay's. The result is zero if the table does not fit its mapping, or has no mark column.
-func (s Search) readPolledUse(ctx context.Context, sql *pgx.Conn, o *source.Outbox) (result PolledUse, err error) {
-	t, err := o.Fitting(ctx, sql)
-	if t == nil || !t.Has(t.MarkColumn()) {
-		return result, err
-	}
-	madeByMigrate, err := outboxsql.MadeByMigrate(ctx, sql, t.Name)
-	if err != nil {
-		return result, err
-	}
-	// Read the marks before the stream. Another instance marks a row only after it has stored it, so in this order a fresh mark never
-	// seems to lack its message.
-	hasMarkedRows, err := anyRow(ctx, sql, t, t.Done())
-	if err != nil {
-		return result, fmt.Errorf("look for marked rows of %s: %w", t.Name, err)
-	}
+// In any other, they may be a former relay's. The caller has called m.hasMarked.
+func (s Search) readPolledUse(ctx context.Context, streams tracer, m *marks) (result PolledUse, err error) {
+	o, madeByMigrate, hasMarkedRows := m.outbox, m.madeByMigrate, *m.marked
+	result.AllPending = m.allPending
 
-	found, err := s.newTracer().read(ctx, o.StreamName)
+	found, err := streams.read(ctx, o.StreamName)
 	if err != nil {
 		return result, err
 	}
-	bucket, err := s.streamInfo(ctx, publish.ParkedStream)
+	bucket, err := streams.info(ctx, publish.ParkedStream)
 	if err != nil {
 		return result, err
 	}

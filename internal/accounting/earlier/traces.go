@@ -159,8 +159,12 @@ func anyRow(ctx context.Context, sql *pgx.Conn, t *outboxsql.Table, where string
 	if may, err := outboxsql.MayRead(ctx, sql, t.Name); !may || err != nil {
 		return false, err
 	}
-	err = sql.QueryRow(ctx, "SELECT EXISTS (SELECT"+t.From()+" WHERE "+where+")").Scan(&exists)
+	err = sql.QueryRow(ctx, existsSQL(t, where)).Scan(&exists)
 	return exists, err
+}
+
+func existsSQL(t *outboxsql.Table, where string) string {
+	return "SELECT EXISTS (SELECT" + t.From() + " WHERE " + where + ")"
 }
 
 // LastPublished returns the commit time of the source's newest event in any of its streams. It is zero if they hold none.

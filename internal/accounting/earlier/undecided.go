@@ -3,12 +3,12 @@ package earlier
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
-	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
@@ -33,17 +33,23 @@ func (s Search) Undecided(ctx context.Context, sql *pgx.Conn) (undecided []*sour
 		return nil, err
 	}
 
+	all, err := s.describeMarks(ctx, sql, s.source.Kept())
+	if err != nil {
+		return nil, err
+	}
+	all = slices.DeleteFunc(all, func(m *marks) bool { return m.madeByMigrate || gap != nil && gap.Losses[m.outbox.StreamName].Whole })
+	if err := readAhead(ctx, sql, all, false); err != nil {
+		return nil, err
+	}
+
 	streams := s.newTracer()
-	for _, o := range s.source.Kept() {
-		if gap != nil && gap.Losses[o.StreamName].Whole {
-			continue
-		}
-		is, err := s.isUndecided(ctx, sql, streams, o)
+	for _, m := range all {
+		is, err := s.isUndecided(ctx, sql, streams, m)
 		if err != nil {
 			return nil, err
 		}
 		if is {
-			undecided = append(undecided, o)
+			undecided = append(undecided, m.outbox)
 		}
 	}
 
@@ -55,14 +61,8 @@ func (s Search) Undecided(ctx context.Context, sql *pgx.Conn) (undecided []*sour
 }
 
 // isUndecided reports whether an outbox has marks that may be another relay's, and that no record or event explains.
-func (s Search) isUndecided(ctx context.Context, sql *pgx.Conn, streams tracer, o *source.Outbox) (bool, error) {
-	t, err := o.Fitting(ctx, sql)
-	if t == nil || !t.Has(t.MarkColumn()) {
-		return false, err
-	}
-	if own, err := outboxsql.MadeByMigrate(ctx, sql, t.Name); err != nil || own {
-		return false, err
-	}
+func (s Search) isUndecided(ctx context.Context, sql *pgx.Conn, streams tracer, m *marks) (bool, error) {
+	o := m.outbox
 	if takeover, err := s.records.Takeover(ctx, o); err != nil || takeover.Recorded {
 		return false, errorpolicy.FromNATS(kvrecord.UnlessDamaged(err))
 	}
@@ -70,7 +70,7 @@ func (s Search) isUndecided(ctx context.Context, sql *pgx.Conn, streams tracer, 
 	if last, err := s.records.MarkOf(ctx, s.sourceName(), o.StreamName); err != nil || last.Seq > 0 {
 		return false, err
 	}
-	if marked, err := anyRow(ctx, sql, t, t.Done()); err != nil || !marked {
+	if marked, err := m.hasMarked(ctx, sql); err != nil || !marked {
 		return false, err
 	}
 	found, err := streams.read(ctx, o.StreamName)

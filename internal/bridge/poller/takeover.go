@@ -3,6 +3,8 @@ package poller
 import (
 	"context"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/tidegate-cdc/tidegate/internal/accounting/earlier"
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
@@ -17,6 +19,8 @@ import (
 type firstStart struct {
 	uses map[*source.Outbox]earlier.PolledUse
 	gap  *records.OpenGap
+	// sql is the connection on which the takeovers are read. If it is nil, each opens its own.
+	sql *pgx.Conn
 }
 
 // recordTakeovers calls recordTakeover for the readable outboxes. If the source has polled before and NATS has lost its records, it
@@ -25,6 +29,12 @@ func recordTakeovers(ctx context.Context, r *instance.Resources, found survey) e
 	first, err := readFirstStart(ctx, r)
 	if err != nil {
 		return err
+	}
+	if first != nil && len(r.Source.Outboxes) > 1 {
+		if first.sql, err = r.Source.ConnectSQL(ctx, "takeover"); err != nil {
+			return err
+		}
+		defer source.CloseSQL(ctx, first.sql)
 	}
 	return found.checkEach(r.Source.Outboxes, func(o *source.Outbox) error { return recordTakeover(ctx, r, o, first) })
 }
@@ -45,7 +55,7 @@ func readFirstStart(ctx context.Context, r *instance.Resources) (*firstStart, er
 		return nil, err
 	}
 	gap, err := store.ReadGap(ctx)
-	return &firstStart{uses, gap}, err
+	return &firstStart{uses: uses, gap: gap}, err
 }
 
 // recordTakeover records who has marked the rows of an outbox that are already marked: another relay (a takeover), or this
@@ -56,6 +66,9 @@ func readFirstStart(ctx context.Context, r *instance.Resources) (*firstStart, er
 // publish them again.
 func recordTakeover(ctx context.Context, r *instance.Resources, o *source.Outbox, first *firstStart) error {
 	store := r.Records().Under(slotlock.None)
+	if first != nil {
+		store = r.Records().ReadingOn(first.sql).Under(slotlock.None)
+	}
 	r.RenewTakeover(ctx, slotlock.None, o)
 	was, err := store.PolledWith(ctx, o.Table.Name)
 	if kvrecord.StopsOneOutbox(err) {
@@ -87,7 +100,16 @@ func recordTakeover(ctx context.Context, r *instance.Resources, o *source.Outbox
 	case before.PriorUse == earlier.Published, ownEventsLost: // this source has made the marks
 		err = store.RecordNoTakeover(ctx, o)
 	case namesMark || before.TakesOver: // store it even without marked rows: it also shows which rows with an unknown status are new
+		if before.AllPending && isUnrecorded(ctx, store, o) {
+			return store.RecordNoTakeover(ctx, o) // the same record, without reading the table again
+		}
 		err = store.RecordTakeover(ctx, o, outboxsql.Beginning{}, neverPolled)
 	}
 	return err
+}
+
+// isUnrecorded reports whether an outbox certainly has no record of a takeover.
+func isUnrecorded(ctx context.Context, store records.Writer, o *source.Outbox) bool {
+	stored, err := store.Takeover(ctx, o)
+	return err == nil && !stored.Recorded
 }
