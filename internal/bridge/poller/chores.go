@@ -1,8 +1,10 @@
 package poller
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -72,14 +74,19 @@ func (c *chores) open(ctx context.Context, found survey) error {
 		return err
 	}
 	c.followedAt = time.Now()
-	if err := c.worker.open(ctx); err != nil {
+
+	// Meanwhile remove the entries of the bucket that are not needed any more. A write of the worker waits for that, as it may need the room.
+	swept := sync.OnceValue(func() error { return errorpolicy.FromNATS(bucket.RemoveOldPolled(ctx, c.res)) })
+	go func() { _ = swept() }()
+	err := c.worker.open(gate.With(ctx, swept))
+	if err := cmp.Or(swept(), err); err != nil {
 		return err
 	}
 	return c.presence.claim(ctx, c.res, c.db.Conn)
 }
 
 // prepareBucket refuses a source that was published from a slot, and records in the bucket that this one is polled. It sets
-// the token by which other instances recognize the source. It also removes entries of the bucket that are not needed any more.
+// the token by which other instances recognize the source.
 func (c *chores) prepareBucket(ctx context.Context) error {
 	if err := c.res.Records().CheckKind(ctx); err != nil {
 		return err
@@ -92,8 +99,7 @@ func (c *chores) prepareBucket(ctx context.Context) error {
 		return err
 	}
 	c.presence.identify(me)
-	// Any instance may remove old entries at any time, so that does not wait for the question.
-	return errorpolicy.FromNATS(bucket.RemoveOldPolled(gate.With(ctx, nil), c.res))
+	return nil
 }
 
 // loop runs the first worker until ctx ends or something fails. It makes pass after pass over the outboxes, with the chores before and
