@@ -39,7 +39,14 @@ func (c *Counter) CountSource(ctx context.Context, sql *pgx.Conn, src *source.So
 		locked  map[string]bool
 		timeout error
 	)
+	counted, err := c.addTogether(ctx, sql, described, src.Outboxes, &sum)
+	if err != nil {
+		return all, nil, err
+	}
 	for _, o := range src.Outboxes {
+		if counted[o.Table.Name] {
+			continue
+		}
 		failure := timeout
 		if !locked[o.Table.Name] {
 			failure = c.addAlone(ctx, sql, described, o, &sum)
