@@ -11,7 +11,6 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/process/gate"
 )
 
 // ParkedBucket is the KV bucket for parked rows, the rows that wait behind them, and operators' requests about both.
@@ -99,9 +98,6 @@ func (c *Conn) Next(ctx context.Context, pattern string, after uint64) (*Message
 // Put writes a key if it is still at revision, and returns the new revision. Revision 0 means that the key must not exist yet. If
 // another client has written the key, the error is ErrChanged.
 func (c *Conn) Put(ctx context.Context, key string, data []byte, revision uint64, headers ...event.Header) (uint64, error) {
-	if err := gate.Pass(ctx); err != nil {
-		return 0, err
-	}
 	m := &nats.Msg{Subject: c.PutSubject(key), Data: data, Header: nats.Header{}}
 	for _, h := range headers {
 		m.Header.Set(h.Name, h.Value)
@@ -122,9 +118,6 @@ func (c *Conn) Put(ctx context.Context, key string, data []byte, revision uint64
 // Purge removes the entry of a key, unless the key was written again after revision. If the key was ever overwritten, a crash of
 // nats-server can bring back one of its older entries.
 func (c *Conn) Purge(ctx context.Context, key string, revision uint64) error {
-	if err := gate.Pass(ctx); err != nil {
-		return err
-	}
 	var answer struct{}
 	request := jetstream.StreamPurgeRequest{Subject: parkedSubject(key), Sequence: revision + 1}
 	if err := c.call(ctx, "STREAM.PURGE."+ParkedStream, request, &answer); err != nil {

@@ -13,7 +13,6 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/tidegate-cdc/tidegate/internal/process/gate"
 	"github.com/tidegate-cdc/tidegate/internal/process/natsfault"
 	"github.com/tidegate-cdc/tidegate/internal/process/natstier"
 	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
@@ -112,9 +111,6 @@ func (c *Conn) makeStream(ctx context.Context, s StreamConfig, subjects []string
 	if err := mayMake(s, subjects, named); err != nil {
 		return nil, err
 	}
-	if err := gate.Pass(ctx); err != nil {
-		return nil, err
-	}
 	config := s.made(widen(nil, subjects...))
 	config.AllowDirect = c.BehindLeaf() // see getMsg
 	err := c.createFitting(ctx, s.Name, s.Replicas, s.MaxBytes, func(replicas int, size int64) error {
@@ -153,9 +149,6 @@ func (c *Conn) widenStream(ctx context.Context, s StreamConfig, info *streamInfo
 	}
 	if len(wider) == len(info.config.Subjects) && allCovered(info.config.Subjects, wider) {
 		return nil
-	}
-	if err := gate.Pass(ctx); err != nil {
-		return err
 	}
 	raw, err := json.Marshal(wider)
 	if err != nil {

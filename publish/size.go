@@ -7,7 +7,6 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/tidegate-cdc/tidegate/internal/process/gate"
 	"github.com/tidegate-cdc/tidegate/internal/process/natstier"
 )
 
@@ -79,9 +78,6 @@ func (c *Conn) explainTier(ctx context.Context, stream string, replicas int, err
 
 // createBucket creates a KV bucket unless it exists, with at least the replicas of Config.Streams. A full bucket refuses writes.
 func (c *Conn) createBucket(ctx context.Context, bucket jetstream.KeyValueConfig) error {
-	if err := gate.Pass(ctx); err != nil {
-		return err
-	}
 	for _, name := range c.streams {
 		info, err := c.streamInfo(ctx, name)
 		if err != nil && !errors.Is(err, jetstream.ErrStreamNotFound) {

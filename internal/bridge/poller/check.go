@@ -6,7 +6,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/tidegate-cdc/tidegate/internal/bridge/polled"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 )
 
@@ -15,31 +14,13 @@ import (
 const lockEvery = 5 * time.Second
 
 // poll makes the checks of a table that are due (see checkTable), and then polls it as any worker does.
-//
-// At the first start of one of several outboxes, the checks come second. A batch of any worker records the mark, and so saves them.
 func (c *chores) poll(ctx context.Context, t *table) (n int, again bool, err error) {
-	if isNew := t.seenMark == (polled.SeenMark{}) && !t.hasRecordedMark(); !isNew || len(c.tables) == 1 {
-		if usable, err := c.check(ctx, t); err != nil || !usable {
-			return 0, false, err
-		}
-		return c.worker.poll(ctx, t)
+	checking, limit := newTimeLimit(ctx, c.whyOverdue)
+	usable, err := t.checkTable(checking)
+	if err := limit.end(checking, inPostgres(checking, err)); err != nil || !usable {
+		return 0, false, err
 	}
-
-	n, again, err = c.worker.poll(ctx, t)
-	if err == nil && !t.hasRecordedMark() {
-		_, err = t.getMapping(ctx)
-	}
-	if err == nil {
-		_, err = c.check(ctx, t)
-	}
-	return n, again, err
-}
-
-// check is checkTable with a time limit.
-func (c *chores) check(ctx context.Context, t *table) (usable bool, err error) {
-	ctx, limit := newTimeLimit(ctx, c.whyOverdue)
-	usable, err = t.checkTable(ctx)
-	return usable, limit.end(ctx, inPostgres(ctx, err))
+	return c.worker.poll(ctx, t)
 }
 
 // checkTable reports whether a table may be searched for rows. Every lockEvery, it checks privileges, locks and columns. Every indexEvery, or

@@ -1,10 +1,8 @@
 package poller
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -15,7 +13,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/polled"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
-	"github.com/tidegate-cdc/tidegate/internal/process/gate"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/retry"
 )
@@ -74,19 +71,14 @@ func (c *chores) open(ctx context.Context, found survey) error {
 		return err
 	}
 	c.followedAt = time.Now()
-
-	// Meanwhile remove the entries of the bucket that are not needed any more. A write of the worker waits for that, as it may need the room.
-	swept := sync.OnceValue(func() error { return errorpolicy.FromNATS(bucket.RemoveOldPolled(ctx, c.res)) })
-	go func() { _ = swept() }()
-	err := c.worker.open(gate.With(ctx, swept))
-	if err := cmp.Or(swept(), err); err != nil {
+	if err := c.worker.open(ctx); err != nil {
 		return err
 	}
 	return c.presence.claim(ctx, c.res, c.db.Conn)
 }
 
 // prepareBucket refuses a source that was published from a slot, and records in the bucket that this one is polled. It sets
-// the token by which other instances recognize the source.
+// the token by which other instances recognize the source. It also removes entries of the bucket that are not needed any more.
 func (c *chores) prepareBucket(ctx context.Context) error {
 	if err := c.res.Records().CheckKind(ctx); err != nil {
 		return err
@@ -99,7 +91,7 @@ func (c *chores) prepareBucket(ctx context.Context) error {
 		return err
 	}
 	c.presence.identify(me)
-	return nil
+	return errorpolicy.FromNATS(bucket.RemoveOldPolled(ctx, c.res))
 }
 
 // loop runs the first worker until ctx ends or something fails. It makes pass after pass over the outboxes, with the chores before and

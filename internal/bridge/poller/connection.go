@@ -21,8 +21,6 @@ type connection struct {
 	polling bool
 	// inUse is a mutex. It is a channel, so that a goroutine can stop waiting when its context ends: see withSQL.
 	inUse chan struct{}
-	// confirmedAt is when the last statement that has confirmed the locks was sent. It is used only within withSQL.
-	confirmedAt time.Time
 }
 
 // pollingSettings are set for a worker's whole connection, and not for each transaction. So a search, which runs outside a
@@ -115,19 +113,7 @@ func (db *connection) confirmLocks(ctx context.Context) error {
 func (db *connection) confirmLocksBy(ctx context.Context, statement string, deadline time.Time) error {
 	ctx, cancel := context.WithDeadline(context.WithoutCancel(ctx), deadline)
 	defer cancel()
-	asked := time.Now()
-	err := db.withSQL(ctx, func() error {
-		if statement == ping && db.confirmedAt.After(asked) { // the goroutines of a batch share a ping that was sent while they waited
-			return nil
-		}
-		sent := time.Now()
-		err := db.PgConn().Exec(ctx, statement).Close()
-		if err == nil {
-			db.confirmedAt = sent
-		}
-		return err
-	})
-	if err != nil {
+	if err := db.withSQL(ctx, func() error { return db.PgConn().Exec(ctx, statement).Close() }); err != nil {
 		return fmt.Errorf("confirm with PostgreSQL that the batch still has its locks: %w", err)
 	}
 	return nil

@@ -82,11 +82,7 @@ func (s *session) run(ctx context.Context, r *instance.Resources, found survey) 
 		n = 1
 	}
 	s.unproven.Store(int32(n))
-	missing := n
-	if s.presence.question != nil {
-		missing--
-	}
-	conns, err := connect(ctx, r.Source, missing)
+	conns, err := connect(ctx, r.Source, n)
 	if err != nil {
 		return cmp.Or(context.Cause(ctx), err)
 	}
@@ -94,10 +90,7 @@ func (s *session) run(ctx context.Context, r *instance.Resources, found survey) 
 	defer s.presence.standIn(ctx, r)()
 
 	var running sync.WaitGroup
-	for i := range n {
-		if i == len(conns) { // the first worker has waited for the question, so its connection is free
-			conns = append(conns, s.presence.question.sql)
-		}
+	for i, sql := range conns {
 		own := r
 		if i > 0 {
 			if own, err = r.Fork(); err != nil {
@@ -106,7 +99,7 @@ func (s *session) run(ctx context.Context, r *instance.Resources, found survey) 
 				break
 			}
 		}
-		w := s.newWorker(own, conns[i])
+		w := s.newWorker(own, sql)
 		open, loop := w.open, w.loop
 		if i == 0 {
 			c := w.newChores(sync.OnceFunc(func() { close(s.prepared) }))

@@ -1,7 +1,6 @@
 package poller
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -52,27 +51,16 @@ func (s *Starter) Run(ctx context.Context) error {
 	if err := s.streams.CheckWiped(ctx, s.res); err != nil {
 		return err
 	}
-	ctx, sql, err := s.checkOwner(ctx)
+	found, err := s.checkPolling(ctx)
+	defer s.stopStandIn()
 	if err != nil {
 		return err
 	}
-	// The error of the question comes first: another source's tables may fail any other check too.
-	asked := s.presence.question
-	defer asked.close(ctx)
-	found, err := s.checkPolling(ctx, sql)
-	source.CloseSQL(ctx, sql)
-	defer s.stopStandIn()
-	if err != nil {
-		return cmp.Or(asked.wait(), err)
-	}
 	cp, err := s.streams.Load(ctx, s.res)
 	if err != nil {
-		return cmp.Or(asked.wait(), err)
+		return err
 	}
 	err = s.runPoller(ctx, cp, found)
-	if refused := asked.wait(); refused != nil {
-		return refused
-	}
 	if wiped := s.checkWipedAfter(ctx, err); wiped != nil {
 		return wiped
 	}
@@ -136,9 +124,19 @@ func (s *Starter) checkWipedAfter(ctx context.Context, cause error) error {
 	return s.streams.CheckWiped(ctx, s.res)
 }
 
-// checkPolling makes the checks that precede the first write. It reads the definitions of the outboxes, and checks the id
-// columns of those that are not locked. A first start also refuses marks that may be either another relay's or its own.
-func (s *Starter) checkPolling(ctx context.Context, sql *pgx.Conn) (found survey, err error) {
+// checkPolling makes the checks that precede the first write. It makes sure that neither the source's name nor its tables
+// are in use by another source. It then reads the definitions of the outboxes, and checks the id columns of those that are
+// not locked. A first start also refuses marks that may be either another relay's or its own.
+func (s *Starter) checkPolling(ctx context.Context) (found survey, err error) {
+	sql, err := s.res.Source.ConnectSQL(ctx, "poll")
+	if err != nil {
+		return found, err
+	}
+	defer source.CloseSQL(ctx, sql)
+	if err := s.checkOwner(ctx, sql); err != nil {
+		return found, err
+	}
+
 	s.stopStandIn = s.presence.standIn(ctx, s.res)
 
 	neverPolled := !s.presence.hasToken()
@@ -183,59 +181,26 @@ func (s *Starter) mayFail(ctx context.Context, neverPolled bool) (map[string]boo
 }
 
 // checkOwner returns an error if the source is published from another PostgreSQL server, was published from a slot, or if another
-// source polls its rows. Otherwise it sets s.presence, and returns a context for the next steps, and a connection that the caller closes.
-//
-// It asks for other sources at the start of every session, and not only the first. Between two sessions this instance answers no one, so
-// another source may have begun to poll meanwhile. A restart does not wait for the result here: see question. A first start does, because
-// another instance may be making one too, and so does a command, which has only one connection.
-func (s *Starter) checkOwner(ctx context.Context) (next context.Context, sql *pgx.Conn, err error) {
-	me, err := s.res.Records().AsPoller(ctx)
-	if err != nil {
-		return nil, nil, err
-	}
-	overlaps, n := me.Token != "" && !s.res.ForCommand, 1
-	if overlaps {
-		n++
-	}
-	conns, err := connect(ctx, s.res.Source, n)
-	if err != nil {
-		return nil, nil, err
-	}
-
-	present := newPresence(me)
-	next, sql = ctx, conns[0]
-	ask := func(ctx context.Context) error {
-		defer present.postponeListening()
-		return checkNoOtherSource(ctx, s.res, conns[n-1], me)
-	}
-	if overlaps {
-		present.question, next = askBeside(ctx, conns[1], ask)
-	}
-	err = s.checkServer(ctx, sql)
-	if err == nil && !overlaps {
-		if err = ask(ctx); err == nil {
-			me, err = s.res.Records().AsPoller(ctx)
-			present.identify(me)
-		}
-	}
-	if err != nil {
-		present.question.close(ctx)
-		source.CloseSQL(ctx, sql)
-		return nil, nil, err
-	}
-	s.presence = present
-	return next, sql, nil
-}
-
-// checkServer returns an error if the source is published from another PostgreSQL server, or was published from a slot.
-func (s *Starter) checkServer(ctx context.Context, sql *pgx.Conn) error {
+// source polls its rows. Otherwise it sets s.presence.
+func (s *Starter) checkOwner(ctx context.Context, sql *pgx.Conn) error {
 	if err := s.res.FindServer(ctx, slotlock.None, sql); err != nil {
 		return err
 	}
 	if err := s.res.CheckServer(ctx, nil); err != nil {
 		return err
 	}
-	return s.res.Records().CheckKind(ctx)
+	if err := s.res.Records().CheckKind(ctx); err != nil {
+		return err
+	}
+	// Ask at the start of every session, and not only the first. Between two sessions this instance answers no one, so another source may
+	// have begun to poll meanwhile.
+	if err := CheckNoOtherSource(ctx, s.res.Source, sql, s.res.Conn); err != nil {
+		return err
+	}
+
+	me, err := s.res.Records().AsPoller(ctx)
+	s.presence = newPresence(me)
+	return err
 }
 
 // awaitReadable waits until no outbox is locked against readers. Meanwhile it logs the locked ones, and reports them to health. locked
