@@ -6,6 +6,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/tidegate-cdc/tidegate/internal/bridge/bucket"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/polled"
@@ -19,7 +21,10 @@ import (
 type firstWorker interface {
 	open(context.Context) error
 	beginPass(ctx context.Context, checkMapping func(*table) error) error
-	pass(context.Context, pollFunc) (passResult, error)
+	pass(context.Context, aheadFunc, pollFunc) (passResult, error)
+	companions(tables []*table, wanted func(*table) bool) []*table
+	sendTogether(ctx context.Context, tables []*table, queue func(*pgx.Batch, *table)) (took []time.Duration, err error)
+	searchAhead(ctx context.Context, tables []*table, mayPoll func(*table) bool) error
 	isPollable(*table) bool
 	poll(context.Context, *table) (n int, again bool, err error)
 	finishRows(ctx context.Context, t *table, statement string, args ...any) (int, error)
@@ -109,7 +114,7 @@ func (c *chores) loop(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		done, err := c.worker.pass(ctx, c.pollInPass)
+		done, err := c.worker.pass(ctx, c.askAhead, c.pollInPass)
 		if err != nil {
 			return err
 		}
@@ -157,6 +162,16 @@ func (c *chores) afterPass(ctx context.Context) error {
 		return fmt.Errorf("count unpublished rows: %w", err)
 	}
 	return nil
+}
+
+// askAhead is the aheadFunc of the first worker.
+func (c *chores) askAhead(ctx context.Context, group []*table) error {
+	c.extendLull(0)
+	if err := c.lockAhead(ctx, group); err != nil {
+		return err
+	}
+	c.extendLull(0)
+	return c.worker.searchAhead(ctx, group, c.mayPoll)
 }
 
 // pollInPass polls one outbox for the first worker, unless no batch of it may begin now. While there are no rows, the other workers rest as

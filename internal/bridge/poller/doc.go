@@ -6,6 +6,8 @@
 // publishes them, and marks them (see publishBatch). That is a batch. So only one worker at a time publishes an aggregate, and its rows
 // keep their order.
 //
+// With several outboxes, the searches, checks and counts of a group of them share their round trips (see sendTogether).
+//
 // If a worker fails between publishing and marking, its batch is interrupted. The rows are still unpublished in the table, and the next
 // worker that locks their partition continues. It recognizes rows that the stream already has (see batchRecord).
 //
