@@ -77,8 +77,7 @@ type Stream struct {
 	// out is the reused buffer for status updates.
 	out []byte
 
-	clock  timers
-	gather gather
+	clock timers
 	signals
 	// These are the values that Progress reads from other goroutines.
 	received, flushed, walEnd, statuses atomic.Uint64
@@ -254,7 +253,6 @@ func (s *Stream) hijack(ctx context.Context) error {
 	s.loan.HandOver()
 	s.conn = hijacked.Conn
 	s.pg = nil
-	s.gather = newGather(s.conn)
 	if n := hijacked.Frontend.ReadBufferLen(); n != 0 {
 		return fmt.Errorf("take over connection: %d bytes were read ahead", n)
 	}

@@ -55,8 +55,6 @@ func (s *Stream) Run(ctx context.Context, h Handler) error {
 	}
 	defer s.interruptWhenDone(ctx)()
 	s.clock.start(time.Now(), s.timeout)
-	// A busy stream waits for gatherBytes of data before it reads. That must end with Run, or it would delay Finish.
-	defer s.gather.end()
 
 	for {
 		if err := context.Cause(ctx); err != nil {
@@ -137,7 +135,6 @@ func (s *Stream) change(h Handler, body []byte) error {
 	if err != nil {
 		return err
 	}
-	s.gather.sent(body)
 	if isStreamAbort(data) {
 		return nil
 	}
@@ -302,27 +299,16 @@ func (s *Stream) notice(n *pgproto3.NoticeResponse) error {
 // read reads from the socket once. It returns nil when data has arrived, when a timer is due, or when another goroutine
 // has interrupted the read. So nil does not promise data. An error means that the connection has ended.
 func (s *Stream) read() error {
-	due := s.due()
-	if s.gather.on {
-		if !s.arm(s.conn, earlier(due, time.Now().Add(gatherFor))) {
-			return nil
-		}
-		s.gather.wait()
-		due = earlier(due, time.Now().Add(gatherFor))
-	}
-	if !s.arm(s.conn, due) {
+	if !s.arm(s.conn, s.due()) {
 		return nil
 	}
 	n, err := s.frames.Fill(s.conn)
 	if n > 0 {
-		now := time.Now()
-		s.clock.heard(now)
-		s.gather.heard(now, s.begin.CommitTime)
+		s.clock.heard(time.Now())
 		return nil
 	}
 	switch {
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		s.gather.end()
 		s.disarm()
 		return nil
 	case errors.Is(err, io.EOF):
@@ -344,11 +330,4 @@ func (s *Stream) pause(ctx context.Context) {
 	}
 	// The socket was not read during the pause, so that time must not count towards the timeout for a silent server.
 	s.clock.heard(time.Now())
-}
-
-func earlier(a, b time.Time) time.Time {
-	if a.Before(b) {
-		return a
-	}
-	return b
 }
