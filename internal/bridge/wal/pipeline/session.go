@@ -56,8 +56,7 @@ type Options struct {
 	// Record stores the records that describe what this session publishes. It is called once the slot is held, and before a row is
 	// taken or a checkpoint is saved. It may be nil.
 	Record func(context.Context) error
-	// BeforeRows is called when the checkpoint names the slot, in a goroutine of its own, while the session reads its streams and parked
-	// rows. No row is taken until it has returned. It may be nil.
+	// BeforeRows is called when the checkpoint names the slot. No row is taken until it has returned. It may be nil.
 	BeforeRows func(context.Context)
 	// KeepRecords runs while the session publishes. Its context ends before the slot is released. It may be nil.
 	KeepRecords func(context.Context)
@@ -333,10 +332,8 @@ func (s *Session) prepare(ctx context.Context) (err error) {
 		return err
 	}
 
-	if s.o.BeforeRows != nil { // it mostly waits for PostgreSQL, and the steps below wait for NATS
-		var beforeRows sync.WaitGroup
-		beforeRows.Go(func() { s.o.BeforeRows(ctx) })
-		defer beforeRows.Wait()
+	if s.o.BeforeRows != nil {
+		s.o.BeforeRows(ctx)
 	}
 
 	if err := s.readTails(ctx, srv); err != nil {

@@ -8,8 +8,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/retry"
 )
 
-// On the fake clock, only the delay of the link takes time. So the test counts round trips.
-func TestRowsWaitForBeforeRowsAndTheReadsOfNATSDoNot(t *testing.T) {
+func TestRowsWaitForBeforeRows(t *testing.T) {
 	simulate(t, func(w *world) {
 		w.startAndPublish()
 		w.stop()
@@ -26,8 +25,8 @@ func TestRowsWaitForBeforeRowsAndTheReadsOfNATSDoNot(t *testing.T) {
 
 		stored, err := w.stream.GetMsg(w.t.Context(), 2)
 		w.must(err)
-		if waited := stored.Time.Sub(<-returned); waited < 0 || waited > 3*w.delay {
-			w.t.Errorf("the row is stored %v after BeforeRows has returned, want 0 to %v", waited, 3*w.delay)
+		if waited := stored.Time.Sub(<-returned); waited < 0 {
+			w.t.Errorf("the row is stored %v before BeforeRows has returned", -waited)
 		}
 	})
 }
