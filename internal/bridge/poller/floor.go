@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 )
 
 // floor is the order value at which the workers of an instance begin their search for partitions with due rows. It only saves time.
@@ -87,11 +88,11 @@ func (f *floor) searched(applied bool, heads []int64, began, now time.Time) {
 	}
 }
 
-// isSlow reports whether the last search without the floor took slowSearch longer than the quickest, or more.
+// isSlow reports whether the last search without the floor took slowSearch longer than the quickest, or too long to travel with others.
 func (f *floor) isSlow() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.lastFull-f.quickest >= slowSearch
+	return f.lastFull-f.quickest >= slowSearch || f.lastFull >= pgsession.ApartTimeout
 }
 
 // read records the order value of a batch's last row. After a quiet time, it also makes the next search ignore the floor, because the same

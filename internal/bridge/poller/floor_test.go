@@ -26,3 +26,13 @@ func TestSearchesBelowTheFloorAreRareOnlyWhileTheyAreCostly(t *testing.T) {
 		}
 	}
 }
+
+func TestAnOutboxWhoseSearchesAreAllSlowIsSlow(t *testing.T) {
+	for took, want := range map[time.Duration]bool{200 * time.Millisecond: false, 2 * time.Second: true} {
+		f, began := &floor{orderValue: lowest, newest: lowest}, time.Now()
+		f.searched(false, nil, began, began.Add(took))
+		if f.isSlow() != want {
+			t.Errorf("after a first search of %v: slow is %t", took, !want)
+		}
+	}
+}

@@ -47,6 +47,9 @@ func (t *table) search(ctx context.Context, parked *parkedRows) (due []int32, er
 	if time.Now().Before(t.ahead.until) {
 		return t.ahead.due, nil
 	}
+	if len(t.ahead.due) > 0 && !t.ahead.usedFloor { // the floor may hide those rows, as it does one whose order value is NULL
+		t.floor.reset()
+	}
 
 	began := time.Now()
 	s := t.newSearch(parked, began)
@@ -95,8 +98,9 @@ func (s *partitionSearch) read(rows pgx.Rows) error {
 
 // foundAhead is the result of a search that was made before its table's turn in a pass. It stands for that table's search up to until.
 type foundAhead struct {
-	due   []int32
-	until time.Time
+	due       []int32
+	usedFloor bool
+	until     time.Time
 }
 
 // searchAhead makes the searches of some outboxes in one round trip, and leaves the results to their next polls. mayPoll tells which
@@ -124,8 +128,9 @@ func (w *worker) searchAhead(ctx context.Context, tables []*table, mayPoll func(
 	for i, t := range tables {
 		s := searches[i]
 		t.floor.searched(s.usesFloor, s.heads, now.Add(-took[i]), now)
+		t.ahead = foundAhead{due: s.due, usedFloor: s.usesFloor}
 		if len(s.due) == 0 || !hasRows {
-			t.ahead = foundAhead{due: s.due, until: now.Add(w.res.Config.Poll.MaxDelay / 4)}
+			t.ahead.until = now.Add(w.res.Config.Poll.MaxDelay / 4)
 		}
 		hasRows = hasRows || len(s.due) > 0
 	}

@@ -138,3 +138,24 @@ func TestOutboxesThatTravelTogetherAreLockedOneByOne(t *testing.T) {
 	})
 	s.must(err)
 }
+
+// Only a search without the floor finds such a row, so its result must not be replaced by that of a search with it.
+func TestARowWithoutAnOrderValueIsFoundBehindABusyOutbox(t *testing.T) {
+	t.Parallel()
+	s := newStepped(t)
+	s.exec("ALTER TABLE outbox ALTER seq DROP NOT NULL")
+	p := s.openTenants(1)
+	s.exec("INSERT INTO outbox (id, key, event_type, seq) VALUES ('1', 'a', 'Placed', 1)")
+	s.exec("INSERT INTO t1 (id, key, event_type, seq) VALUES ('2', 'b', 'Placed', NULL)")
+	for _, table := range p.tables {
+		table.floor.reset()
+		table.floor.lastFull = 0 // a busy machine may have made it look slow
+	}
+
+	s.must(p.searchAhead(t.Context(), p.tables, p.chores.mayPoll))
+	second := p.tables[1]
+	second.floor.until = time.Now().Add(time.Hour) // its turn comes while the floor applies
+	if due, err := second.search(t.Context(), p.parked); len(due) != 1 || err != nil {
+		t.Errorf("found the partitions %v and %v, want one", due, err)
+	}
+}

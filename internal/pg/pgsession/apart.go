@@ -3,17 +3,21 @@ package pgsession
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 )
+
+// ApartTimeout is how long a statement of SendApart may take, so that it cannot hold up the others for long.
+const ApartTimeout = time.Second
 
 // SendApart sends the statements that queue adds for each of some items in one round trip, or in two behind a pooler. The locks and
 // settings of an item end before the next one begins, and its writes are undone. conn must not be in a transaction, and is in none
 // afterwards.
 //
 // took tells how long each item would have taken alone. After an error, its length is the index of the item that has failed, its
-// values mean nothing, and no later item has run. A statement fails if it takes a second, so that it cannot hold up the others for long.
+// values mean nothing, and no later item has run. A statement fails after ApartTimeout.
 func SendApart[T any](ctx context.Context, conn *pgx.Conn, items []T, queue func(*pgx.Batch, T)) (took []time.Duration, err error) {
 	const begin = "BEGIN ISOLATION LEVEL READ COMMITTED"
 	var batch pgx.Batch
@@ -24,7 +28,7 @@ func SendApart[T any](ctx context.Context, conn *pgx.Conn, items []T, queue func
 	}
 
 	var first, last time.Time // by the server's clock, because all answers arrive at once
-	batch.Queue("SET LOCAL statement_timeout = '1s'")
+	batch.Queue(fmt.Sprint("SET LOCAL statement_timeout = ", ApartTimeout.Milliseconds()))
 	batch.Queue("SAVEPOINT apart")
 	const clock = "SELECT pg_catalog.clock_timestamp()"
 	batch.Queue(clock).QueryRow(func(row pgx.Row) error {
