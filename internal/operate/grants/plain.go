@@ -94,7 +94,7 @@ func (n *needs) introduction() []string {
 	lines := []string{
 		"The first set-up of tidegate on " + server + ". Leave out the CREATE of anything that exists.",
 		"Run this in database " + n.database + ", in one transaction, as " + runner + ". " +
-			"Or let an administrator set up the roles, and the owner run the rest.",
+			"Or an administrator makes the roles, and the owner the rest.",
 	}
 
 	if n.mayHaveSuffix() {
