@@ -240,7 +240,8 @@ func (s *sender) parkWaiting(events []*Event, chosen func(*Event) bool) error {
 // firstBytes returns the first events, up to the one with which they reach a size.
 func firstBytes(events []*Event, size int) []*Event {
 	for i, e := range events {
-		if size -= e.size; size <= 0 {
+		size -= e.size
+		if size <= 0 {
 			return events[:i+1]
 		}
 	}

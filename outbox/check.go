@@ -160,7 +160,7 @@ func checkPayload(text []byte) (size int, err error) {
 		case c == '"':
 			quoted = !quoted
 			size++
-		case !quoted && (c == '-' || '0' <= c && c <= '9'):
+		case !quoted && beginsNumber(c):
 			printed, length := number(text[i:])
 			if printed == 0 {
 				return 0, fmt.Errorf("the payload has the number %.40s, and jsonb stores at most %d digits before the point and %d after it: pass it as a string",
@@ -177,6 +177,8 @@ func checkPayload(text []byte) (size int, err error) {
 	}
 	return size, nil
 }
+
+func beginsNumber(c byte) bool { return c == '-' || ('0' <= c && c <= '9') }
 
 // number returns how many bytes PostgreSQL prints for the number that text begins with, and its length in text. PostgreSQL prints no
 // exponent, so 1e300 has 301 bytes. printed is 0 if it cannot store the number.

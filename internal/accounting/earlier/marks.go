@@ -57,12 +57,11 @@ func (s Search) describeMarks(ctx context.Context, sql *pgx.Conn, outboxes []*so
 // readAhead looks for marked rows in many tables with each round trip. With pending, it also sets allPending of those that are not from
 // tidegate migrate. It stops at a table that is slow, locked or faulty, and leaves that and the later ones to hasMarked.
 func readAhead(ctx context.Context, sql *pgx.Conn, all []*marks, pending bool) error {
-	const groupSize = 25
 	all = slices.DeleteFunc(slices.Clone(all), func(m *marks) bool { return !m.readable })
 	if len(all) < 2 {
 		return nil
 	}
-	for group := range slices.Chunk(all, groupSize) {
+	for group := range slices.Chunk(all, pgsession.ApartItems) {
 		_, err := pgsession.SendApart(ctx, sql, group, func(batch *pgx.Batch, m *marks) {
 			batch.Queue(existsSQL(m.table, m.table.Done())).QueryRow(func(row pgx.Row) error { return row.Scan(&m.marked) })
 			if pending && !m.madeByMigrate {

@@ -37,7 +37,7 @@ func (s Search) Undecided(ctx context.Context, sql *pgx.Conn) (undecided []*sour
 	if err != nil {
 		return nil, err
 	}
-	all = slices.DeleteFunc(all, func(m *marks) bool { return m.madeByMigrate || gap != nil && gap.Losses[m.outbox.StreamName].Whole })
+	all = slices.DeleteFunc(all, func(m *marks) bool { return m.madeByMigrate || (gap != nil && gap.Losses[m.outbox.StreamName].Whole) })
 	if err := readAhead(ctx, sql, all, false); err != nil {
 		return nil, err
 	}

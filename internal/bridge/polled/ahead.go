@@ -14,7 +14,7 @@ import (
 // addTogether is addAlone for the outboxes of a source with fewer round trips. It returns the names of those that it has counted. It leaves
 // out any without the index, and stops at one that is locked, slow or faulty: the caller counts the others alone, and meets the fault again.
 func (c *Counter) addTogether(ctx context.Context, sql *pgx.Conn, described source.Described, outboxes []*source.Outbox, sum *Sum) (counted map[string]bool, err error) {
-	const fewest, groupSize = 3, 25
+	const fewest = 3
 	if len(outboxes) < fewest {
 		return nil, nil
 	}
@@ -27,7 +27,7 @@ func (c *Counter) addTogether(ctx context.Context, sql *pgx.Conn, described sour
 	}
 
 	counted = map[string]bool{}
-	for group := range slices.Chunk(outboxes, groupSize) {
+	for group := range slices.Chunk(outboxes, pgsession.ApartItems) {
 		if err = c.addGroup(ctx, sql, described, group, sum, counted); err != nil {
 			break
 		}

@@ -13,7 +13,7 @@ import (
 const (
 	// groupSize is the most outboxes whose statements travel together. With the time limit of pgsession.SendApart for each, their
 	// searches end within batchTimeout.
-	groupSize = 25
+	groupSize = pgsession.ApartItems
 	// slowSearch is the delay, as by dead index entries, from which an outbox travels alone.
 	slowSearch = 100 * time.Millisecond
 )

@@ -12,6 +12,9 @@ import (
 // ApartTimeout is how long a statement of SendApart may take, so that it cannot hold up the others for long.
 const ApartTimeout = time.Second
 
+// ApartItems is the most items that one call of SendApart should get.
+const ApartItems = 25
+
 // SendApart sends the statements that queue adds for each of some items in one round trip, or in two behind a pooler. The locks and
 // settings of an item end before the next one begins, and its writes are undone. conn must not be in a transaction, and is in none
 // afterwards.
