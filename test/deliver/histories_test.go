@@ -235,9 +235,13 @@ func (h *history) stopDatabase() {
 	h.untilEffects()
 }
 
+// blameless selects the good events and the refused one. Only a fault that ends their request, such as another's crash, costs them an attempt.
+const blameless = `subject ~ '\.(good|refused)'`
+
 // wantNoGoodEventBlamed allows two attempts, because an outage can begin and end between a request and its probes.
 func (h *history) wantNoGoodEventBlamed() {
-	const query = `SELECT concat_ws(' ', msg_id, attempts, error) FROM tidegate_inbox.parked WHERE subject LIKE '%.good%' AND (attempts > 2 OR retry_at IS NULL)`
+	const query = `SELECT concat_ws(' ', msg_id, attempts, error) FROM tidegate_inbox.parked
+		WHERE ` + blameless + ` AND (attempts > 2 OR retry_at IS NULL)`
 	if blamed := testkit.Column[string](h.t, h.url, query); len(blamed) > 0 {
 		h.t.Fatalf("good events have used up attempts: %s", strings.Join(blamed, "\n"))
 	}
@@ -250,7 +254,7 @@ func (h *history) finish() {
 	}
 	h.awaitAll(badEvents...)
 	h.wantNoGoodEventBlamed()
-	h.untilCount(len(badEvents)-1, failedRows+" AND subject NOT LIKE '%.good%'") // A refusal is no attempt.
+	h.untilCount(len(badEvents)-1, failedRows+" AND NOT "+blameless)
 
 	h.healed.Store(true)
 	h.app.start()
