@@ -1,6 +1,7 @@
 package inflight
 
 import (
+	"slices"
 	"sync"
 	"sync/atomic"
 )
@@ -43,10 +44,26 @@ func (q *Queue) Put(items ...Item) {
 	q.long.Store(len(q.items) >= q.LongAt)
 	q.mu.Unlock()
 	if first {
-		select {
-		case q.Ready <- struct{}{}:
-		default:
-		}
+		q.wakeReader()
+	}
+}
+
+// PutBack returns copies of the last items that were taken. They come before all others again.
+func (q *Queue) PutBack(items []Item) {
+	if len(items) == 0 {
+		return
+	}
+	q.mu.Lock()
+	q.items = slices.Insert(q.items, 0, items...)
+	q.long.Store(len(q.items) >= q.LongAt)
+	q.mu.Unlock()
+	q.wakeReader()
+}
+
+func (q *Queue) wakeReader() {
+	select {
+	case q.Ready <- struct{}{}:
+	default:
 	}
 }
 

@@ -44,12 +44,50 @@ func movedRows(t *testing.T, n int) (*testPipeline, []inflight.Item) {
 	return l, l.items()
 }
 
+// passAll lets the transformer pass items on, and then all that are in its queue.
+func (l *testPipeline) passAll(items []inflight.Item) {
+	l.t.Helper()
+	for ; len(items) > 0; items = l.transformer.in.Take(nil) {
+		if err := l.transformer.pass(l.t.Context(), items); err != nil {
+			l.t.Fatal(err)
+		}
+	}
+}
+
+func TestTheRestOfALookupJoinsTheRowsThatArriveMeanwhile(t *testing.T) {
+	l, items := movedRows(t, 9)
+	first, later := items[:8], items[8:]
+	answerSome := l.transformer.Builder.LookUp
+	var asked []int
+	l.transformer.Builder.LookUp = func(ctx context.Context, batch []*lookup.Row) (int, error) {
+		asked = append(asked, len(batch))
+		l.transformer.in.Put(later...)
+		later = nil
+		return answerSome(ctx, batch)
+	}
+	l.passAll(first)
+
+	// The first two look-ups answer two rows. The third has the other two, and the five later ones.
+	if len(asked) < 3 || asked[2] != 2*(2+5) {
+		t.Errorf("the look-ups have asked for %v geometries", asked)
+	}
+	order := ""
+	for _, it := range l.out.Take(nil) {
+		if it.Row == nil {
+			order += ","
+		} else {
+			order += string(it.Row.Event.AggregateID)
+		}
+	}
+	if order != "0,1,2,3,4,5,6,7,8," {
+		t.Errorf("rows and milestones have passed as %q", order)
+	}
+}
+
 func TestRowsBeyondOneLookupKeepTheirOrderAndBothGeometries(t *testing.T) {
 	const rows = 9
 	l, items := movedRows(t, rows)
-	if err := l.transformer.pass(t.Context(), items); err != nil {
-		t.Fatal(err)
-	}
+	l.passAll(items)
 
 	passed := l.out.Take(nil)
 	if len(passed) != 2*rows {

@@ -53,28 +53,12 @@ func (t *transformer) run(ctx context.Context) error {
 			err = t.passOutOfOrder(ctx)
 		case <-t.in.Ready:
 			items = t.in.Take(items)
-			err = t.passVisible(ctx, items)
+			err = t.pass(ctx, items)
 		}
 		if err != nil {
 			return err
 		}
 	}
-}
-
-// passVisible passes items on as their commits become visible. Late rows are processed while it waits.
-func (t *transformer) passVisible(ctx context.Context, items []inflight.Item) error {
-	for len(items) > 0 {
-		n := t.visibility.passable(ctx, items)
-		err := t.pass(ctx, items[:n])
-		if n == 0 {
-			err = t.pause(ctx, t.visibility.delay())
-		}
-		if err != nil {
-			return err
-		}
-		items = items[n:]
-	}
-	return nil
 }
 
 // waiting returns for what in PostgreSQL the transformer waits, and whether it does. Any goroutine may call it.
@@ -95,23 +79,43 @@ func (t *transformer) pause(ctx context.Context, delay time.Duration) error {
 	}
 }
 
-// pass processes items in chunks and passes them to the loop. Before a chunk with look-ups it waits for room.
+// pass processes items in chunks. A short rest returns to the queue, and joins the items that have arrived meanwhile.
+// By itself, it would need a look-up of its own.
 func (t *transformer) pass(ctx context.Context, items []inflight.Item) error {
 	for len(items) > 0 {
-		n, features := instance.ChunkSize(items)
-		if features {
-			if err := t.awaitRoom(ctx); err != nil {
-				return err
-			}
-		}
-		n, err := t.Prepare(ctx, items[:n])
+		n, err := t.passChunk(ctx, items)
 		if err != nil {
 			return err
 		}
-		t.handOver(items[:n])
 		items = items[n:]
+		if len(items) < t.in.LongAt {
+			t.in.PutBack(items)
+			break
+		}
 	}
 	return nil
+}
+
+// passChunk passes the first items to the loop, and returns their number. That is 0 after a pause, if the first commit is
+// not visible yet. Before a chunk with look-ups it waits for room.
+func (t *transformer) passChunk(ctx context.Context, items []inflight.Item) (int, error) {
+	n, features := instance.ChunkSize(items)
+	n = t.visibility.passable(ctx, items[:n])
+	if n == 0 {
+		return 0, t.pause(ctx, t.visibility.delay())
+	}
+	if features {
+		if err := t.awaitRoom(ctx); err != nil {
+			return 0, err
+		}
+	}
+
+	n, err := t.Prepare(ctx, items[:n])
+	if err != nil {
+		return 0, err
+	}
+	t.handOver(items[:n])
+	return n, nil
 }
 
 // handOver passes prepared items to the loop, and forgets them, so that their messages are freed once they are stored.
