@@ -43,3 +43,28 @@ func TestAMappedSubjectNeedsOnlyThePermissionOfItsTarget(t *testing.T) {
 		})
 	}
 }
+
+func TestDoctorWarnsOfAQuietNeighbourOfAMappedSubject(t *testing.T) {
+	t.Parallel()
+	server := testkit.NATS(t, testkit.NATSBridgeUser(`permissions: {publish: {deny: ["outbox.>"]}}`), testkit.NATSConf(`mappings {"outbox.>": "prod.outbox.>"}`))
+	s := env.New(t, env.Options{
+		NATSURL: server.BridgeURL(), AdminURL: server.URL(), JS: server.JetStream(t),
+		Setup: "CREATE TABLE quiet (LIKE outbox INCLUDING ALL)",
+		Config: strings.NewReplacer(
+			"duplicate_window", `subjects: ["outbox.>", "prod.outbox.>"], duplicate_window`,
+			"stream: OUTBOX}", `stream: OUTBOX}, {table: public.quiet, kind: event, stream: OUTBOX, subject: "outbox.quiet.of.{aggregate_id}"}`,
+		).Replace(env.Config),
+	})
+	doctorDoubts := func() bool {
+		_, out := s.Program.Run(t, time.Minute, testkit.Call{Args: []string{"doctor", "--json"}, Config: s.Config})
+		return strings.Contains(out, "may not publish to outbox.quiet.of.*, and no event has shown yet")
+	}
+
+	bridge := s.Start(t)
+	testkit.Exec(t, s.URL, insertOrder)
+	bridge.WaitReady(t, time.Minute)
+	testkit.Eventually(t, time.Minute, doctorDoubts, "doctor names the subject without an event")
+
+	testkit.Exec(t, s.URL, strings.Replace(insertOrder, "outbox", "quiet", 1))
+	testkit.Eventually(t, time.Minute, func() bool { return !doctorDoubts() }, "doctor accepts the subject")
+}

@@ -3,6 +3,7 @@ package explain_test
 import (
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -149,6 +150,16 @@ func TestExplainFindsATypeWithASlashAndNamesTheRightType(t *testing.T) {
 		}
 		if got := fmt.Sprint(len(h.Events), h.Similar); got != want {
 			t.Errorf("%s has the events and similar aggregates %s, want %s", name, got, want)
+		}
+	}
+
+	for slashes, wantLimited := range map[int]bool{9: false, 10: true, 10_000: true} {
+		h, err := explain.Aggregate(t.Context(), src, strings.Repeat("a/", slashes)+"7", explain.DefaultBounds())
+		if err != nil {
+			t.Fatal(err)
+		}
+		if limited := slices.Contains(h.NotSearched, "aggregate types with more than 8 slashes"); limited != wantLimited {
+			t.Errorf("with %d slashes, these were not searched: %q", slashes, h.NotSearched)
 		}
 	}
 }
