@@ -144,7 +144,7 @@ const mostFirstIDs = 1000
 // readPolledUse compares the marks of an outbox with its stream. In a table that tidegate migrate has made, all marks count as tidegate's.
 // In any other, they may be a former relay's. The caller has called m.hasMarked.
 func (s Search) readPolledUse(ctx context.Context, streams tracer, m *marks) (result PolledUse, err error) {
-	o, madeByMigrate, hasMarkedRows := m.outbox, m.madeByMigrate, *m.marked
+	o := m.outbox
 	result.AllPending = m.allPending
 
 	found, err := streams.read(ctx, o.StreamName)
@@ -159,27 +159,27 @@ func (s Search) readPolledUse(ctx context.Context, streams tracer, m *marks) (re
 	result.PriorUse = Classify(Traces{
 		Events:     !last.stored.IsZero(),
 		BucketKept: bucket != nil && samestream.Of(bucket).Began().Before(last.stored),
-		OwnMarks:   madeByMigrate && hasMarkedRows,
+		OwnMarks:   m.madeByMigrate && *m.marked,
 		Trimmed:    found.trimmed,
 	})
 
 	if result.PriorUse != Published {
 		followsSlot := !last.committed.IsZero()
-		result.TakesOver = !madeByMigrate && !found.trimmed && !followsSlot
+		result.TakesOver = !m.madeByMigrate && !found.trimmed && !followsSlot
 		result.loss.Whole = result.PriorUse == Wiped
 		return result, nil
 	}
 
 	// The stream has events of this source, but NATS has lost its records. It may have lost the messages after the last event too, so
 	// marked rows since then may be missing.
-	result.TakesOver = !madeByMigrate
+	result.TakesOver = !m.madeByMigrate
 	result.Began.At = first.stored
 	events := found.byName[s.nameOf(o)]
 	for _, e := range events[:min(len(events), mostFirstIDs)] {
 		result.Began.IDs = append(result.Began.IDs, event.KeyID(e.key))
 	}
-	if hasMarkedRows {
-		result.loss = missing.Loss{Since: last.stored, Whole: madeByMigrate && !found.trimmed}
+	if *m.marked {
+		result.loss = missing.Loss{Since: last.stored, Whole: m.madeByMigrate && !found.trimmed}
 	}
 	return result, nil
 }

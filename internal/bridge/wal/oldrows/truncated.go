@@ -50,7 +50,9 @@ func takeSamples(ctx context.Context, s *pipeline.Session, tx pgx.Tx, described 
 // sampleIDs unlocks the outbox before this one, and then does what outboxsql.SamplePending does. t may be nil.
 func sampleIDs(ctx context.Context, tx pgx.Tx, o *source.Outbox, t *outboxsql.Table, s outboxsql.Surveyed, most int) (ids []string, more bool, err error) {
 	timeout := outboxsql.SetLocal("statement_timeout = 2s") // until the next Unlock
-	if t != nil && s.Table != 0 && !s.HasParts && charset.Of(tx.Conn().PgConn()) == nil {
+	isOneTable := s.Table != 0 && !s.HasParts
+	postgresConverts := charset.Of(tx.Conn().PgConn()) == nil
+	if t != nil && isOneTable && postgresConverts {
 		return outboxsql.SampleWhole(ctx, tx, t, s.Table, most, outboxsql.Unlock, timeout)
 	}
 
