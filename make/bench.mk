@@ -19,7 +19,7 @@ bench-cluster: servers build $(LAST)/tidegate ## measure with 3 replicas, on ser
 LAYERS = bench/run -released $(LAST) -rows 40000 -rounds $(or $(ROUNDS),5)
 
 bench-layers: servers build $(LAST)/tidegate ## measure geometries with a long tail and of equal size, near and 4 ms away, in turn with the last release
-	$(LAYERS) -shapes T -distance 4ms -near-nats
+	$(LAYERS) -shapes T,W -distance 4ms -near-nats
 	$(LAYERS) -shapes G -distance 4ms -near-nats -rows 100000
 	$(LAYERS) -shapes T
 	$(LAYERS) -shapes G

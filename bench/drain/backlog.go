@@ -64,7 +64,7 @@ type backlog struct {
 
 // fill writes the backlog for one shape.
 func (e *environment) fill(ctx context.Context, s shape) (*backlog, error) {
-	if _, err := e.sql.Exec(ctx, "DROP PUBLICATION IF EXISTS drain; DROP SCHEMA public CASCADE; CREATE SCHEMA public"); err != nil {
+	if _, err := e.sql.Exec(ctx, "DROP PUBLICATION IF EXISTS drain, drain_features; DROP SCHEMA public CASCADE; CREATE SCHEMA public"); err != nil {
 		return nil, fmt.Errorf("remove outbox: %w", err)
 	}
 	if s.spatial {

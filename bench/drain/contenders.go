@@ -108,6 +108,9 @@ func (p *pass) bridgeCommand(r rival) (*exec.Cmd, error) {
 	if p.spatial {
 		outbox = spatialOutbox
 	}
+	if p.inWAL {
+		outbox += ", geometry: wal"
+	}
 	if p.options.tenants > 0 {
 		outbox = r.sharedOutbox()
 	}

@@ -114,8 +114,9 @@ func wantContenders(t *testing.T, r report, want ...[]string) {
 func TestEveryContenderDrainsTheWholeBacklog(t *testing.T) {
 	testkit.Long(t)
 	contenders := []string{nameBridge, namePaths, nameRecvlogical, nameRaw}
-	r := drain(t, "-shapes", "S,B,G")
-	wantContenders(t, r, contenders, contenders, []string{nameBridge, nameRaw, nameLookups}, []string{nameBridge + pollingSuffix, nameLoop})
+	r := drain(t, "-shapes", "S,B,G,W")
+	wantContenders(t, r, contenders, contenders, []string{nameBridge, nameRaw, nameLookups}, []string{nameBridge, nameRaw},
+		[]string{nameBridge + pollingSuffix, nameLoop})
 	for _, s := range r.Shapes {
 		for _, c := range s.Contenders {
 			want := r.Rows

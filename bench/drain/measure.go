@@ -48,7 +48,7 @@ func contenders(s shape, o *options) []contender {
 	if o.cluster && !o.sync {
 		list = append(list, contender{nameOneByOne, func(ctx context.Context, p *pass) (figures, error) { return p.rawPublish(ctx, oneByOneRows, 1) }})
 	}
-	if s.spatial && !o.omits(nameBridge) { // it repeats the statement of that bridge
+	if s.spatial && !s.inWAL && !o.omits(nameBridge) { // it repeats the statement of that bridge
 		list = append(list, contender{nameLookups, func(ctx context.Context, p *pass) (figures, error) { return p.lookUp(ctx) }})
 	}
 	return slices.DeleteFunc(list, func(c contender) bool { return o.omits(c.name) })

@@ -76,6 +76,7 @@ type shape struct {
 	describe string
 	spatial  bool   // the rows refer to geometries, which the bridge looks up
 	vertices string // of a spatial row
+	inWAL    bool   // each transaction moves its feature, and the bridge takes the geometry from the WAL
 	size
 }
 
@@ -84,6 +85,7 @@ var shapes = []shape{
 	{name: "B", perTx: 100, describe: "100 rows a transaction"},
 	{name: "G", perTx: 1, describe: "polygons of 65 vertices, one a transaction", spatial: true, vertices: equalVertices},
 	{name: "T", perTx: 1, describe: "polygons with a long tail of sizes, one a transaction", spatial: true, vertices: tailVertices},
+	{name: "W", perTx: 1, describe: "polygons with a long tail of sizes, from the WAL", spatial: true, vertices: tailVertices, inWAL: true},
 }
 
 // mostBytes limits the payloads of a backlog whose size is varied: it has fewer rows if they are large.
@@ -232,7 +234,8 @@ func parse(args []string, log io.Writer) (*options, error) {
 	flags.BoolVar(&o.nearNATS, "near-nats", false, "apply -distance only to PostgreSQL")
 	flags.DurationVar(&o.limit, "limit", 0, "end a bridge's turn after this time, and count what it has published (default: no limit)")
 	flags.IntVar(&o.window, "window", 4096, "messages in flight, of the bridge and of the raw publish")
-	names := flags.String("shapes", "S,B", "S: one row a transaction; B: 100 rows a transaction; G: polygons of 65 vertices; T: polygons with a long tail of sizes")
+	names := flags.String("shapes", "S,B",
+		"S: one row a transaction; B: 100 rows a transaction; G: polygons of 65 vertices; T: polygons with a long tail of sizes; W: T with geometry: wal")
 	flags.StringVar(&o.tidegate, "tidegate", "", "the program to measure (default: built from this module)")
 	flags.StringVar(&o.profile, "profile", "", "`folder` for CPU and allocation profiles of the bridge, which then runs inside a child of this program")
 	flags.BoolVar(&o.polling, "polling", true, "also compare a polling bridge with a plain loop: publish a row, wait, publish the next")

@@ -34,17 +34,22 @@ CREATE TABLE outbox (
 	routing_key text, previous_place float8[], schema_version integer NOT NULL DEFAULT 2,
 	created_at timestamptz NOT NULL DEFAULT now(), published_at timestamptz);
 CREATE PUBLICATION drain FOR TABLE outbox WITH (publish = 'insert', publish_via_partition_root = true);
+CREATE PUBLICATION drain_features FOR TABLE features WITH (publish_via_partition_root = true);
 INSERT INTO features (id, geom)
 SELECT i, ST_Buffer(ST_SetSRID(ST_MakePoint(6 + i %% 9000 / 1000.0, 47 + i / 9000 / 10.0), 4326), 0.0005 * n / 64, n / 4)
 FROM generate_series(1, %d) AS i, LATERAL (SELECT %s) AS vertices (n);
 ANALYZE features`
 
+// spatialEvents writes the events. Its argument says whether each transaction also moves the feature.
 const spatialEvents = `
 DO $$
 DECLARE feature bigint;
 BEGIN
 	FOR feature IN SELECT id FROM features ORDER BY hashint8(id) LOOP
-		INSERT INTO outbox (feature_id, feature_version, event_type) VALUES (feature, 1, 'updated');
+		IF %t THEN
+			UPDATE features SET version = 2, geom = ST_Translate(geom, 0.0001, 0) WHERE id = feature;
+		END IF;
+		INSERT INTO outbox (feature_id, feature_version, event_type) SELECT id, version, 'updated' FROM features WHERE id = feature;
 		COMMIT;
 	END LOOP;
 END $$`
@@ -52,7 +57,10 @@ END $$`
 // fillSpatial writes the backlog of a spatial outbox.
 func (e *environment) fillSpatial(ctx context.Context, s shape) (*backlog, error) {
 	for _, sql := range []string{
-		fmt.Sprintf(spatialTables, s.rows, s.vertices), "SELECT pg_create_logical_replication_slot('" + backlogSlot + "', 'pgoutput')", spatialEvents, "CHECKPOINT",
+		fmt.Sprintf(spatialTables, s.rows, s.vertices),
+		"SELECT pg_create_logical_replication_slot('" + backlogSlot + "', 'pgoutput')",
+		fmt.Sprintf(spatialEvents, s.inWAL),
+		"CHECKPOINT",
 	} {
 		if _, err := e.sql.Exec(ctx, sql); err != nil {
 			return nil, fmt.Errorf("fill spatial outbox: %w", err)
