@@ -19,20 +19,13 @@ var (
 	parameterTypes = []uint32{1009, 20}
 )
 
-// keptKeys is the size of the largest parameter, in bytes, whose memory is reused. It may contain geometries.
-const keptKeys = 1 << 20
-
 // ask runs one statement, and fills rows as the answers arrive. It returns how many it has filled, also after an error. It reads the result
 // to its end, so that no lock or snapshot is held while the rows wait for NATS.
 func (s *session) ask(ctx context.Context, rows []*Row, room int, exec func(context.Context, [][]byte) *pgconn.ResultReader) (filled int, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
 
-	s.keys = appendKeys(s.keys[:0], rows)
-	result := exec(ctx, [][]byte{s.keys, binary.BigEndian.AppendUint64(nil, uint64(room))})
-	if cap(s.keys) > keptKeys {
-		s.keys = nil
-	}
+	result := exec(ctx, [][]byte{keysOf(rows), binary.BigEndian.AppendUint64(nil, uint64(room))})
 
 	var bad error
 	for result.NextRow() && bad == nil {
@@ -73,23 +66,35 @@ func (s *session) read(rows []*Row, filled int, values [][]byte) (int, error) {
 	return ordinal, nil
 }
 
-// appendKeys writes the ids, or the given geometries, as a text[] in binary format. Nulls need not be announced: the server
+// keysOf returns the ids, or the given geometries, as a text[] in binary format. Nulls need not be announced: the server
 // finds them.
-func appendKeys(dst []byte, rows []*Row) []byte {
+func keysOf(rows []*Row) []byte {
 	const textOID = 25
-	for _, v := range [...]uint32{1, 0, textOID, uint32(len(rows)), 1} { // dimensions, no nulls announced, type, length, lower bound
-		dst = binary.BigEndian.AppendUint32(dst, v)
+	head := [...]uint32{1, 0, textOID, uint32(len(rows)), 1} // dimensions, no nulls announced, type, length, lower bound
+	size := 4 * (len(head) + len(rows))
+	for _, r := range rows {
+		size += len(r.key())
+	}
+
+	keys := make([]byte, 0, size)
+	for _, v := range head {
+		keys = binary.BigEndian.AppendUint32(keys, v)
 	}
 	for _, r := range rows {
-		key := r.ID
-		if r.Given {
-			if key = r.Geometry; key == nil {
-				dst = binary.BigEndian.AppendUint32(dst, math.MaxUint32)
-				continue
-			}
+		length := uint32(len(r.key()))
+		if r.Given && r.Geometry == nil {
+			length = math.MaxUint32
 		}
-		dst = binary.BigEndian.AppendUint32(dst, uint32(len(key)))
-		dst = append(dst, key...)
+		keys = binary.BigEndian.AppendUint32(keys, length)
+		keys = append(keys, r.key()...)
 	}
-	return dst
+	return keys
+}
+
+// key returns what a statement gets for the row.
+func (r *Row) key() []byte {
+	if r.Given {
+		return r.Geometry
+	}
+	return r.ID
 }

@@ -234,7 +234,7 @@ func (s *session) readShape(ctx context.Context, r *Row) (string, error) {
 
 	c := s.catalogs[r.statementKey()]
 	sql := "SELECT pg_catalog.sha256(" + c.postgis + ".ST_AsEWKB(t.geom::" + c.postgis + ".geometry)) FROM " + c.oneByOne
-	result := s.conn.ExecParams(ctx, sql, [][]byte{appendKeys(nil, []*Row{r}), make([]byte, 8)}, parameterTypes, binaryFormat, binaryFormat)
+	result := s.conn.ExecParams(ctx, sql, [][]byte{keysOf([]*Row{r}), make([]byte, 8)}, parameterTypes, binaryFormat, binaryFormat)
 	var digest []byte
 	for result.NextRow() {
 		digest = append(digest, result.Values()[0]...)

@@ -63,7 +63,7 @@ func (s *session) hasImpossibleID(ctx context.Context, r *Row) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	sql := s.catalogs[r.statementKey()].layer.castSQL()
-	result := s.conn.ExecParams(ctx, sql, [][]byte{appendKeys(nil, []*Row{r})}, parameterTypes[:1], binaryFormat, nil)
+	result := s.conn.ExecParams(ctx, sql, [][]byte{keysOf([]*Row{r})}, parameterTypes[:1], binaryFormat, nil)
 	done, err := result.Close()
 
 	doing := "look up " + r.Table.Table

@@ -40,7 +40,6 @@ type session struct {
 	access    map[*Table]access
 	prepared  map[form]string
 	snapshot  Snapshot
-	keys      []byte
 	asked     *Table // the table that was queried last
 	invisible []*Row // rows of this round that were answered from a snapshot without their transaction
 
