@@ -92,6 +92,7 @@ func newVerifyCmd(s *settings) *cobra.Command {
 			if err := f.checkEmpty(cmd, window, f.repair && window.Bounded()); err != nil {
 				return err
 			}
+			v.Source.OnlyReads = v.Source.Polls() && !f.repair // a slot's progress can be read only on the primary
 			f.checkZones(cmd.Context(), v)
 			return verify.WithinConnectionLimit(cmd.Context(), v.Source.Config, func(ctx context.Context, cfg *config.Config) error {
 				v.Source = v.Source.With(cfg)
@@ -172,7 +173,6 @@ func (f *verifyFlags) verify(ctx context.Context, cmd *cobra.Command, v *verify.
 		if f.repair {
 			return v.Repair(ctx, verify.RepairOptions{Options: o, Unordered: f.unordered, Late: f.late, Rate: f.rate, OnPublished: f.showPublished})
 		}
-		v.Source.OnlyReads = f.polls // a slot's progress can be read only on the primary
 		return compared(v.Verify(ctx, o))
 	})
 	if err != nil {
