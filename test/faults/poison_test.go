@@ -378,6 +378,11 @@ func (tr *testRun) fixAndRetry(during func(), replacements ...string) {
 	tr.bridge.Kill(tr)
 	tr.limitMessageSize(relaxedSize)
 	tr.waitOutage()
+	for _, r := range tr.parked() {
+		if r.AggregateType == "" || r.AggregateID == "" {
+			tr.reassigned++
+		}
+	}
 	strict := tr.Config
 	tr.Config = strings.NewReplacer(replacements...).Replace(strict)
 	tr.bridge = tr.Launch(tr)

@@ -26,6 +26,9 @@ type testRun struct {
 
 	replicas int // of the stream, if the test creates it; 0: 1
 
+	// reassigned counts the parked rows that have got their aggregate from a corrected configuration. A poller marks only those as late.
+	reassigned int
+
 	// afterAccept is the next step that tidegate accept has last printed.
 	afterAccept string
 
@@ -156,7 +159,7 @@ func (tr *testRun) evaluate(x fault) result {
 		tr.Error("nothing was committed: the test proved nothing")
 	}
 	late := x.parks && !tr.Mode.Polls()
-	if !report.Clean() || late && report.Late == 0 || !late && !x.republishes && report.Late != 0 {
+	if !report.Clean() || late && report.Late == 0 || !late && !x.republishes && report.Late != tr.reassigned {
 		tr.Errorf("SEED=%d: stream and committed rows differ: %s", tr.seed, report)
 	}
 	peak := tr.PeakMemory()
