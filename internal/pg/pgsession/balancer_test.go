@@ -1,8 +1,12 @@
 package pgsession_test
 
 import (
+	"bytes"
 	"errors"
+	"sync/atomic"
 	"testing"
+
+	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
@@ -24,8 +28,31 @@ func TestBalancerIsRefusedOnlyIfAStandbyAnswers(t *testing.T) {
 		if _, err := conn.Exec(t.Context(), "SET default_transaction_read_only = "+c.readOnly); err != nil {
 			t.Fatal(err)
 		}
-		if err := pgsession.RefuseBalancer(t.Context(), conn.PgConn(), "a proxy's port"); !errors.Is(err, c.want) {
-			t.Errorf("%s: got %v, want %v", c.name, err, c.want)
+		for _, pooled := range []bool{false, true} {
+			if err := pgsession.RefuseBalancer(t.Context(), conn.PgConn(), "a proxy's port", pooled); !errors.Is(err, c.want) {
+				t.Errorf("%s, pooled %t: got %v, want %v", c.name, pooled, err, c.want)
+			}
+		}
+	}
+}
+
+func TestTheProbesForABalancerTravelTogetherExceptThroughAPooler(t *testing.T) {
+	direct := testkit.SharedPostgres(t).PlainDatabase(t)
+	for server, want := range map[string]int64{direct: 1, testkit.PgBouncer(t, direct): 8} {
+		var requests, probes atomic.Int64
+		proxy, url := testkit.ProxyURL(t, server)
+		proxy.BeforeSending(func(data []byte) {
+			n := int64(bytes.Count(data, []byte("in_hot_standby")))
+			probes.Add(n)
+			requests.Add(min(n, 1))
+		})
+		conn := testkit.Connect(t, url)
+		if err := pgsession.Detect(t.Context(), conn.PgConn()); err != nil || probes.Load() != 8 || requests.Load() != want {
+			t.Errorf("sent %d probes in %d requests, want 8 in %d: %v", probes.Load(), requests.Load(), want, err)
+		}
+		var next int
+		if err := conn.QueryRow(t.Context(), "SELECT 7", pgx.QueryExecModeExec).Scan(&next); err != nil || next != 7 {
+			t.Errorf("the next statement has returned %d: %v", next, err)
 		}
 	}
 }

@@ -55,13 +55,13 @@ func Detect(ctx context.Context, pg *pgconn.PgConn) error {
 
 	row := results[2].Rows[0]
 	backendPID, standby, clientPort := string(row[0]), string(row[1]) == "t", string(row[2])
+	isDirect := backendPID == strconv.FormatUint(uint64(pg.PID()), 10)
 	if standby {
 		pg.CustomData()[standbyKey] = true
-	} else if err := refuseBalancer(ctx, pg, clientPort); err != nil {
+	} else if err := refuseBalancer(ctx, pg, clientPort, !isDirect); err != nil {
 		return err
 	}
 
-	isDirect := backendPID == strconv.FormatUint(uint64(pg.PID()), 10)
 	if isDirect {
 		if !standby && !Proxied(pg) { // nothing has looked for a proxy in front of a standby
 			pg.CustomData()[statementsKey] = map[string]bool{}
