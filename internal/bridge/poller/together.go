@@ -23,7 +23,9 @@ const (
 func (w *worker) companions(tables []*table, wanted func(*table) bool) (together []*table) {
 	for _, t := range tables {
 		t.adopt(w.records)
-		if t.described != nil && !w.setbacks.has(t) && t.behindSince.Load() == nil && !t.floor.isSlow() && wanted(t) {
+		isOpen := t.described != nil && !w.setbacks.has(t)
+		holdsUp := t.behindSince.Load() != nil || t.floor.isSlow()
+		if isOpen && !holdsUp && wanted(t) {
 			together = append(together, t)
 		}
 	}
