@@ -34,6 +34,15 @@ type StreamConfig struct {
 	MaxBytes int64
 	// NoBatches creates the stream without allow_atomic. With that setting, nats-server 2.11 keeps the stream offline after a rollback.
 	NoBatches bool
+	// BeforeChange, if set, is called before the stream is created or gets further subjects. Its error prevents that.
+	BeforeChange func(context.Context) error
+}
+
+func (s StreamConfig) allowChange(ctx context.Context) error {
+	if s.BeforeChange == nil {
+		return nil
+	}
+	return s.BeforeChange(ctx)
 }
 
 // EnsureStream returns a stream that accepts all of the subjects. If s.Create is set, it creates the stream or adds the missing
@@ -111,6 +120,9 @@ func (c *Conn) makeStream(ctx context.Context, s StreamConfig, subjects []string
 	if err := mayMake(s, subjects, named); err != nil {
 		return nil, err
 	}
+	if err := s.allowChange(ctx); err != nil {
+		return nil, err
+	}
 	config := s.made(widen(nil, subjects...))
 	config.AllowDirect = c.BehindLeaf() // see getMsg
 	err := c.createFitting(ctx, s.Name, s.Replicas, s.MaxBytes, func(replicas int, size int64) error {
@@ -149,6 +161,9 @@ func (c *Conn) widenStream(ctx context.Context, s StreamConfig, info *streamInfo
 	}
 	if len(wider) == len(info.config.Subjects) && allCovered(info.config.Subjects, wider) {
 		return nil
+	}
+	if err := s.allowChange(ctx); err != nil {
+		return err
 	}
 	raw, err := json.Marshal(wider)
 	if err != nil {

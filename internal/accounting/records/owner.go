@@ -38,9 +38,8 @@ func (s Store) CheckOwner(ctx context.Context, sql *pgx.Conn) error {
 	return err
 }
 
-// AsPoller returns the name, tables and filters by which other sources that poll the same tables recognize this one. The text of Only is
-// hashed into the key of an advisory lock, so all releases must format it alike.
-func (s Store) AsPoller(ctx context.Context) (*owner.Poller, error) {
+// PollerName is AsPoller without the tables.
+func (s Store) PollerName(ctx context.Context) (*owner.Poller, error) {
 	p := &owner.Poller{Source: s.sourceName()}
 	record, err := s.readPolled(ctx)
 	if err != nil {
@@ -49,6 +48,16 @@ func (s Store) AsPoller(ctx context.Context) (*owner.Poller, error) {
 	if kvrecord.Exists(record) {
 		p.Token = strconv.FormatInt(record.At.UnixMicro(), 36)
 		p.Since = record.At
+	}
+	return p, nil
+}
+
+// AsPoller returns the name, tables and filters by which other sources that poll the same tables recognize this one. The text of Only is
+// hashed into the key of an advisory lock, so all releases must format it alike.
+func (s Store) AsPoller(ctx context.Context) (*owner.Poller, error) {
+	p, err := s.PollerName(ctx)
+	if err != nil {
+		return nil, err
 	}
 	for _, o := range s.source.Outboxes {
 		only := map[string][]string{}

@@ -27,22 +27,36 @@ func RemoveOld(ctx context.Context, b *instance.Resources, saved *publish.Checkp
 // run removes the old entries. It purges only those that parking.Settled covers, because a crash of NATS can revive purged entries. So it
 // saves that record first. nil does not mean that all are removed: it also ends if another instance has saved the record, or if the bucket
 // has no room for it.
-func (s *sweep) run(ctx context.Context) (err error) {
+func (s *sweep) run(ctx context.Context) error {
+	remove, err := s.plan(ctx)
+	if err != nil {
+		return err
+	}
+	return remove(ctx)
+}
+
+// plan is the part of run that only reads. It returns the rest.
+func (s *sweep) plan(ctx context.Context) (remove func(context.Context) error, err error) {
 	s.source = s.res.Config.Source.Name
 	s.unresolved = map[string]bool{}
 	s.answered = map[uint64]time.Time{}
 	if s.settled, err = parking.ReadSettled(ctx, s.res.Conn, s.source); err != nil {
-		return err
+		return nil, err
 	}
 	state, err := s.res.Bucket.Info(ctx)
 	if err != nil {
-		return err
+		return nil, err
 	}
 
 	old, err := s.findOld(ctx)
 	if err != nil {
-		return err
+		return nil, err
 	}
+	return func(ctx context.Context) error { return s.remove(ctx, state, old) }, nil
+}
+
+// remove is the part of run that writes. state is that of the bucket before old was found.
+func (s *sweep) remove(ctx context.Context, state publish.State, old []*publish.Message) error {
 	if len(old) == 0 && state.Messages == state.Last {
 		// Nothing was ever removed, so nothing can be revived, and no record is needed.
 		return nil
@@ -81,6 +95,12 @@ func (s *sweep) purge(ctx context.Context, e *publish.Message) error {
 // RemoveOldPolled is RemoveOld for a polling source. Instances follow the bucket, so released rows stay for a while.
 func RemoveOldPolled(ctx context.Context, b *instance.Resources) error {
 	return RemoveOld(ctx, b, Polled(), time.Now())
+}
+
+// FindOldPolled is the part of RemoveOldPolled that only reads. remove does the rest.
+func FindOldPolled(ctx context.Context, b *instance.Resources) (remove func(context.Context) error, err error) {
+	s := sweep{res: b, saved: Polled(), now: time.Now(), progress: func() {}}
+	return s.plan(ctx)
 }
 
 // Polled returns the checkpoint to use for a polling source, which saves none. It covers every revision.

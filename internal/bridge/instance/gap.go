@@ -10,8 +10,11 @@ import (
 )
 
 // ShowGap reads whether the source has an open gap, and reports it. It narrows one whose rows a replay has published.
-func (r *Resources) ShowGap(ctx context.Context) error {
-	gap, err := records.Of(r.Source, r.Conn).Under(slotlock.None).NarrowGap(ctx)
+func (r *Resources) ShowGap(ctx context.Context) error { return r.ShowGapUnder(ctx, slotlock.None) }
+
+// ShowGapUnder is ShowGap for a start, whose writes need lock.
+func (r *Resources) ShowGapUnder(ctx context.Context, lock *slotlock.Lock) error {
+	gap, err := records.Of(r.Source, r.Conn).Under(lock).NarrowGap(ctx)
 	if r.ReportDamage(err) { // no new row depends on it
 		r.hasGap.Store(true)
 		return nil

@@ -6,6 +6,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -14,7 +15,7 @@ import (
 // EnsureStreams creates or checks the streams of all outboxes and the bucket of parked rows. A stream is never created again if
 // the checkpoint refers to messages in it. It sets each outbox's Stream and r.Bucket. The bucket is the last of the results. cp may be
 // nil.
-func (r *Resources) EnsureStreams(ctx context.Context, cp *publish.Checkpoint) ([]*publish.Stream, error) {
+func (r *Resources) EnsureStreams(ctx context.Context, lock *slotlock.Lock, cp *publish.Checkpoint) ([]*publish.Stream, error) {
 	r.Source.RecallSubjects(cp)
 	var streams []*publish.Stream
 	for _, sc := range r.Config.Streams {
@@ -23,7 +24,9 @@ func (r *Resources) EnsureStreams(ctx context.Context, cp *publish.Checkpoint) (
 			continue
 		}
 		named := cp.Records(sc.Name)
-		s, err := r.Conn.EnsureStream(ctx, source.StreamConfig(sc, cp.MaxAge(sc.Name)), subjects, named)
+		wanted := source.StreamConfig(sc, cp.MaxAge(sc.Name))
+		wanted.BeforeChange = lock.Check
+		s, err := r.Conn.EnsureStream(ctx, wanted, subjects, named)
 		if lost := (*publish.LostError)(nil); named && errors.As(err, &lost) {
 			history.SetLostRange(lost, cp.Fingerprints[sc.Name], cp.Newest(sc.Name))
 			err = history.WithPosition(err, cp)
@@ -41,8 +44,14 @@ func (r *Resources) EnsureStreams(ctx context.Context, cp *publish.Checkpoint) (
 		}
 	}
 
+	named := cp.Records(publish.ParkedStream)
+	if !named { // it may be created
+		if err := lock.Check(ctx); err != nil {
+			return nil, err
+		}
+	}
 	var err error
-	r.Bucket, err = r.Conn.EnsureParkedBucket(ctx, r.Source.Replicas(), cp.Records(publish.ParkedStream), parking.Prefixes(r.Config.Source.Name)...)
+	r.Bucket, err = r.Conn.EnsureParkedBucket(ctx, r.Source.Replicas(), named, parking.Prefixes(r.Config.Source.Name)...)
 	if err != nil {
 		return nil, errorpolicy.FromNATS(err)
 	}

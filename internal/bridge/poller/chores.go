@@ -52,6 +52,8 @@ type chores struct {
 
 	requests *requests
 	counter  polled.Counter
+	// removeOld removes the entries of the bucket that open has found to be needless.
+	removeOld func(context.Context) error
 	// countedAt is when the backlog was last counted.
 	countedAt time.Time
 	// retriedAt is when dueSetbacks last looked for outboxes to try again. triedLockedAt is when it last chose one that may still be
@@ -61,29 +63,43 @@ type chores struct {
 	followedAt time.Time
 }
 
-// open checks the outboxes, opens the first worker, and records in NATS that this PostgreSQL server owns the source. No
-// other worker may run before that. found holds the definitions of the outboxes.
-func (c *chores) open(ctx context.Context, found survey) error {
+// open checks the outboxes, and opens the first worker. found holds the definitions of the outboxes. A restart calls it beside its question.
+func (c *chores) open(ctx context.Context, found survey) (err error) {
 	if err := c.openTables(ctx, found); err != nil {
 		return err
 	}
-	if err := c.prepareBucket(ctx); err != nil {
+	if err := c.prepareBucket(ctx, c.presence.question.lock()); err != nil {
 		return err
 	}
-	c.followedAt = time.Now()
+	if c.removeOld, err = bucket.FindOldPolled(ctx, c.res); err != nil {
+		return errorpolicy.FromNATS(err)
+	}
 	if err := c.worker.open(ctx); err != nil {
 		return err
 	}
+	return c.db.setPolling(ctx, false) // for the first checkMapping
+}
+
+// begin waits for the question, removes old entries of the bucket, and records in NATS that this PostgreSQL server owns the source. No
+// batch may run before that.
+func (c *chores) begin(ctx context.Context) error {
+	if err := c.presence.question.wait(); err != nil {
+		return err
+	}
+	if err := c.removeOld(ctx); err != nil {
+		return errorpolicy.FromNATS(err)
+	}
+	c.removeOld, c.followedAt = nil, time.Now()
 	return c.presence.claim(ctx, c.res, c.db.Conn)
 }
 
 // prepareBucket refuses a source that was published from a slot, and records in the bucket that this one is polled. It sets
-// the token by which other instances recognize the source. It also removes entries of the bucket that are not needed any more.
-func (c *chores) prepareBucket(ctx context.Context) error {
+// the token by which other instances recognize the source.
+func (c *chores) prepareBucket(ctx context.Context, lock *slotlock.Lock) error {
 	if err := c.res.Records().CheckKind(ctx); err != nil {
 		return err
 	}
-	if err := c.res.Records().Under(slotlock.None).MarkPolled(ctx); err != nil {
+	if err := c.res.Records().Under(lock).MarkPolled(ctx); err != nil {
 		return err
 	}
 	me, err := c.res.Records().AsPoller(ctx)
@@ -91,12 +107,15 @@ func (c *chores) prepareBucket(ctx context.Context) error {
 		return err
 	}
 	c.presence.identify(me)
-	return errorpolicy.FromNATS(bucket.RemoveOldPolled(ctx, c.res))
+	return nil
 }
 
 // loop runs the first worker until ctx ends or something fails. It makes pass after pass over the outboxes, with the chores before and
 // after each.
 func (c *chores) loop(ctx context.Context) error {
+	if err := c.begin(ctx); err != nil {
+		return err
+	}
 	c.res.Metrics.Active.Set(1)
 	c.res.Began()
 	c.res.Health.SetRole(health.RoleActive, "")

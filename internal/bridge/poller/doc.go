@@ -16,7 +16,8 @@
 // Each of these types owns its fields. Other types call its methods, and use its parts only if it lends them.
 //
 //	Starter         the caller's goroutine: owns Streams, and what else one session leaves to the next
-//	session         the same goroutine: creates what the workers share, and starts them
+//	question        a goroutine of its own: asks who else polls the outboxes, while a restart prepares its session
+//	session         the Starter's goroutine: creates what the workers share, and starts them
 //	worker          one goroutine each: makes passes and batches, and owns the memory budget and the next five
 //	  connection    the connection to PostgreSQL, its settings and its lock
 //	  table         an outbox: its statements, layout and mapping, and the size of its next batch

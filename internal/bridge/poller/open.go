@@ -17,6 +17,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/pg/sqlcaution"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -209,7 +210,7 @@ func (c *chores) reopen(ctx context.Context, tables []*table) (reopened []*table
 	}
 
 	// 3. Record the takeovers before the first batch. Afterwards, this source's marks could not be told from another relay's.
-	tables = passing(tables, func(t *table) error { return recordTakeover(ctx, c.res, t.Outbox, nil) })
+	tables = passing(tables, func(t *table) error { return recordTakeover(ctx, c.res, slotlock.None, t.Outbox, nil) })
 	for _, t := range tables {
 		t.admit(openings[t], c.records)
 	}

@@ -9,17 +9,15 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/owner"
-	"github.com/tidegate-cdc/tidegate/publish"
 )
 
 const (
-	// A starting instance asks through PostgreSQL who else polls its tables, and running ones answer (see CheckNoOtherSource). listenEvery is
+	// A starting instance asks through PostgreSQL who else polls its tables, and running ones answer (see checkNoOtherSource). listenEvery is
 	// how often the workers check for such a question. They check between outboxes, and while they rest. If all are busy, standIn does it.
 	listenEvery = askFor / 2
 	// askFor is how long a starting instance waits for such answers. listenEvery must stay below it, or the start could miss a
@@ -27,21 +25,17 @@ const (
 	askFor = 900 * time.Millisecond
 )
 
-// CheckNoOtherSource returns an *exitcode.Error if a running bridge of another source polls the same rows. Each would publish and mark a
+// checkNoOtherSource returns an *exitcode.Error if a running bridge of another source polls the same rows. Each would publish and mark a
 // part of them, so no stream would get all events. For example, a staging bridge was given the URL of the production database.
 //
 // Instances of one source are recognized by its token, which the source's first start stores in NATS.
-func CheckNoOtherSource(ctx context.Context, src *source.Source, sql *pgx.Conn, conn *publish.Conn) error {
-	me, err := records.Of(src, conn).AsPoller(ctx)
-	if err != nil {
-		return err
-	}
+func checkNoOtherSource(ctx context.Context, r *instance.Resources, sql *pgx.Conn, me *owner.Poller) error {
 	peers, err := me.Ask(ctx, sql, askFor)
 	if err != nil || len(peers) == 0 {
 		return err
 	}
 	// Read the token again: another instance of this source may have stored it meanwhile.
-	if me, err = records.Of(src, conn).AsPoller(ctx); err != nil {
+	if me, err = r.Records().PollerName(ctx); err != nil {
 		return err
 	}
 	for _, peer := range peers {
@@ -55,7 +49,7 @@ func CheckNoOtherSource(ctx context.Context, src *source.Source, sql *pgx.Conn, 
 					"Instances of one source need the same source.name and NATS account",
 			}
 		default:
-			src.Log.Warn("another source polls this outbox too, with another outboxes[].only or mark", "table", peer.Table, "other", peer.String(),
+			r.Log.Warn("another source polls this outbox too, with another outboxes[].only or mark", "table", peer.Table, "other", peer.String(),
 				"hint", "make sure that no row is selected and marked by both")
 		}
 	}
@@ -71,7 +65,7 @@ func isRival(me *owner.Poller, peer *owner.Peer) bool {
 	return !sameSource && !givesWay
 }
 
-// presence lets a session answer starting instances that ask who polls its tables: see CheckNoOtherSource. The workers take turns at that,
+// presence lets a session answer starting instances that ask who polls its tables: see checkNoOtherSource. The workers take turns at that,
 // and share it with the stand-in. It is safe for concurrent use.
 type presence struct {
 	// me identifies this source to starting instances that ask who polls their tables. Its token is empty until the first start of the
@@ -82,6 +76,8 @@ type presence struct {
 	claimed atomic.Bool
 	// listenAt is when the workers next check whether a starting instance asks, in Unix nanoseconds.
 	listenAt atomic.Int64
+	// question is nil unless the session has begun while this instance was still asking. It is set before the presence is shared.
+	question *question
 }
 
 // newPresence returns the presence of a new session. Its workers first check after listenEvery whether a starting instance asks who polls
@@ -89,9 +85,12 @@ type presence struct {
 func newPresence(me *owner.Poller) *presence {
 	p := &presence{}
 	p.me.Store(me)
-	p.listenAt.Store(time.Now().Add(listenEvery).UnixNano())
+	p.postponeListening()
 	return p
 }
+
+// postponeListening makes the next check for a starting instance due after listenEvery.
+func (p *presence) postponeListening() { p.listenAt.Store(time.Now().Add(listenEvery).UnixNano()) }
 
 // identify sets how this source names itself to starting instances.
 func (p *presence) identify(me *owner.Poller) { p.me.Store(me) }
@@ -139,7 +138,7 @@ func (p *presence) answer(ctx context.Context, r *instance.Resources, sql *pgx.C
 // show answers starting instances that ask who polls these tables, if listenEvery has passed since any worker last did. Call
 // it often, as between two outboxes.
 func (p *presence) show(ctx context.Context, r *instance.Resources, sql *pgx.Conn) error {
-	if !p.takeTurn(0) {
+	if !p.question.hasPassed() || !p.takeTurn(0) {
 		return nil
 	}
 	return p.listen(ctx, r, sql)

@@ -13,6 +13,9 @@ import (
 // loop runs a worker that has no chores, until ctx ends or something fails. It repeats passes, each of which polls every
 // outbox, and sleeps between them. While the source is idle, it leaves the polling to the first worker: see sitOutLull.
 func (w *worker) loop(ctx context.Context) error {
+	if err := w.db.setPolling(ctx, true); err != nil { // while it has to wait anyway
+		return err
+	}
 	select {
 	case <-w.prepared:
 	case <-ctx.Done():

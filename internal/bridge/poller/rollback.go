@@ -36,14 +36,14 @@ const (
 
 // searchRollback opens a gap if NATS has gone back. It returns after rollbackHeadStart at the latest, and the search then goes on until stop
 // is called. Streams.Load must have been called, and no worker may be running.
-func (s *Starter) searchRollback(ctx context.Context, found survey) (stop func()) {
+func (s *Starter) searchRollback(ctx context.Context, lock *slotlock.Lock, found survey) (stop func()) {
 	// A first start reads other traces, and a command compares by itself.
 	needless := found.neverPolled || s.res.ForCommand || len(s.res.Source.Kept()) == 0
 	if needless || s.searchWasCut {
 		s.searchWasCut = false
 		return func() {}
 	}
-	search := rollbackSearch{res: s.res, store: s.res.Records(), streams: s.streams.forSearch()}
+	search := rollbackSearch{res: s.res, store: s.res.Records().Under(lock), streams: s.streams.forSearch()}
 
 	limited, cancel := context.WithTimeout(ctx, rollbackLimit)
 	done := make(chan struct{})
@@ -80,7 +80,7 @@ func (s *Streams) forSearch() map[string]*markedStream {
 // rollbackSearch is one search for marked rows that the streams lack. It has a goroutine and a connection of its own, and borrows res.
 type rollbackSearch struct {
 	res     *instance.Resources
-	store   records.Store
+	store   records.Writer
 	streams map[string]*markedStream
 	// natsToPostgres is what has to be added to a time of NATS to get that of PostgreSQL. It errs towards later times, which excuse more rows.
 	natsToPostgres time.Duration
@@ -127,7 +127,7 @@ func (s *rollbackSearch) run(ctx context.Context, outboxes []*source.Outbox) err
 	if len(gap.Losses) == 0 {
 		return nil
 	}
-	if err := s.store.Under(slotlock.None).OpenGapOver(ctx, closed, gap); err != nil {
+	if err := s.store.OpenGapOver(ctx, closed, gap); err != nil {
 		return err
 	}
 	return s.res.ShowGap(ctx)

@@ -58,7 +58,7 @@ type sender struct {
 	drops uint64
 }
 
-// open creates the look-up of geometries, the preparer and the publisher, and checks the streams for lost messages.
+// open creates the look-up of geometries, the preparer and the publisher, and checks the streams for lost messages. It writes nothing.
 func (s *sender) open(ctx context.Context) (err error) {
 	s.waiting, s.allStreams = map[int64]bool{}, map[string]*publish.Stream{}
 	for _, o := range s.res.Source.Outboxes {
@@ -73,7 +73,12 @@ func (s *sender) open(ctx context.Context) (err error) {
 		return errorpolicy.FromNATS(err)
 	}
 	s.resetPublisher()
-	return s.checkStreams(ctx)
+	for name, stream := range s.allStreams {
+		if err := s.streams.of(name).inspect(ctx, stream); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (s *sender) close() {

@@ -82,7 +82,11 @@ func (s *session) run(ctx context.Context, r *instance.Resources, found survey) 
 		n = 1
 	}
 	s.unproven.Store(int32(n))
-	conns, err := connect(ctx, r.Source, n)
+	missing := n
+	if s.presence.question != nil {
+		missing--
+	}
+	conns, err := connect(ctx, r.Source, missing)
 	if err != nil {
 		return cmp.Or(context.Cause(ctx), err)
 	}
@@ -90,7 +94,14 @@ func (s *session) run(ctx context.Context, r *instance.Resources, found survey) 
 	defer s.presence.standIn(ctx, r)()
 
 	var running sync.WaitGroup
-	for i, sql := range conns {
+	for i := range n {
+		if i == len(conns) { // the last worker takes the connection of the question
+			if err := s.presence.question.wait(); err != nil {
+				leave(err)
+				break
+			}
+			conns = append(conns, s.presence.question.sql)
+		}
 		own := r
 		if i > 0 {
 			if own, err = r.Fork(); err != nil {
@@ -99,7 +110,7 @@ func (s *session) run(ctx context.Context, r *instance.Resources, found survey) 
 				break
 			}
 		}
-		w := s.newWorker(own, sql)
+		w := s.newWorker(own, conns[i])
 		open, loop := w.open, w.loop
 		if i == 0 {
 			c := w.newChores(sync.OnceFunc(func() { close(s.prepared) }))

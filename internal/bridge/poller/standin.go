@@ -28,7 +28,7 @@ const (
 // instance's claim to the source, because a renewal should show that the workers are alive.
 func (p *presence) standIn(ctx context.Context, r *instance.Resources) (stop func()) {
 	return retry.InBackground(ctx, func(ctx context.Context) {
-		for p.awaitLateness(ctx, nil) {
+		for p.question.passes(ctx) && p.awaitLateness(ctx, nil) {
 			if err := p.answerWhileLate(ctx, r); err != nil && ctx.Err() == nil {
 				r.Log.Debug("cannot listen for other sources while the workers are busy", "error", err)
 				_ = retry.Sleep(ctx, standInKeeps) // if ctx has ended, the next awaitLateness ends the loop

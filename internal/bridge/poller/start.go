@@ -1,16 +1,19 @@
 package poller
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/fitness"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
@@ -51,7 +54,35 @@ func (s *Starter) Run(ctx context.Context) error {
 	if err := s.streams.CheckWiped(ctx, s.res); err != nil {
 		return err
 	}
-	found, err := s.checkPolling(ctx)
+	sql, err := s.res.Source.ConnectSQL(ctx, "poll")
+	if err != nil {
+		return err
+	}
+	defer source.CloseSQL(ctx, sql)
+	if err := s.checkOwner(ctx, sql); err != nil {
+		return err
+	}
+	if !s.presence.hasToken() || s.res.ForCommand { // a first start has to write early, and a command saves connections
+		if err := s.askAndWait(ctx, sql); err != nil {
+			return err
+		}
+		return s.start(ctx, sql)
+	}
+
+	asked, ctx := askBeside(ctx, sql, s.askWhileReading)
+	defer asked.close()
+	s.presence.question = asked
+	second, err := s.res.Source.ConnectSQL(ctx, "poll")
+	if err == nil {
+		err = s.start(ctx, second)
+	}
+	return cmp.Or(asked.wait(), err) // another source's tables may fail any other check too
+}
+
+// start makes the remaining checks on sql, which it closes, and runs the session.
+func (s *Starter) start(ctx context.Context, sql *pgx.Conn) error {
+	found, err := s.checkPolling(ctx, sql)
+	source.CloseSQL(ctx, sql)
 	defer s.stopStandIn()
 	if err != nil {
 		return err
@@ -60,7 +91,11 @@ func (s *Starter) Run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	err = s.runPoller(ctx, cp, found)
+	lock := s.presence.question.lock()
+	err = s.runPoller(ctx, lock, cp, found)
+	if refused := lock.Check(ctx); refused != nil {
+		return refused
+	}
 	if wiped := s.checkWipedAfter(ctx, err); wiped != nil {
 		return wiped
 	}
@@ -87,17 +122,18 @@ func adviseOnLostBucket(err error) error {
 
 // runPoller prepares the streams and runs a session. Before any batch, it records which marked rows are the work of a
 // previous relay (see recordTakeover). Later, rows that this instance has marked could be mistaken for those.
-func (s *Starter) runPoller(ctx context.Context, cp *publish.Checkpoint, found survey) error {
-	if _, err := s.res.EnsureStreams(ctx, cp); err != nil {
+// Each step that may write to NATS gets lock: see question.
+func (s *Starter) runPoller(ctx context.Context, lock *slotlock.Lock, cp *publish.Checkpoint, found survey) error {
+	if _, err := s.res.EnsureStreams(ctx, lock, cp); err != nil {
 		return err
 	}
-	if err := recordTakeovers(ctx, s.res, found); err != nil {
+	if err := recordTakeovers(ctx, s.res, lock, found); err != nil {
 		return err
 	}
-	if err := s.res.ShowGap(ctx); err != nil {
+	if err := s.res.ShowGapUnder(ctx, lock); err != nil {
 		return err
 	}
-	stopSearch := s.searchRollback(ctx, found)
+	stopSearch := s.searchRollback(ctx, lock, found)
 	defer stopSearch()
 	s.res.CheckPermissions(ctx)
 	stopChecks := s.checkPoller(ctx, found)
@@ -124,19 +160,9 @@ func (s *Starter) checkWipedAfter(ctx context.Context, cause error) error {
 	return s.streams.CheckWiped(ctx, s.res)
 }
 
-// checkPolling makes the checks that precede the first write. It makes sure that neither the source's name nor its tables
-// are in use by another source. It then reads the definitions of the outboxes, and checks the id columns of those that are
-// not locked. A first start also refuses marks that may be either another relay's or its own.
-func (s *Starter) checkPolling(ctx context.Context) (found survey, err error) {
-	sql, err := s.res.Source.ConnectSQL(ctx, "poll")
-	if err != nil {
-		return found, err
-	}
-	defer source.CloseSQL(ctx, sql)
-	if err := s.checkOwner(ctx, sql); err != nil {
-		return found, err
-	}
-
+// checkPolling makes the checks that precede the first write. It reads the definitions of the outboxes, and checks the id
+// columns of those that are not locked. A first start also refuses marks that may be either another relay's or its own.
+func (s *Starter) checkPolling(ctx context.Context, sql *pgx.Conn) (found survey, err error) {
 	s.stopStandIn = s.presence.standIn(ctx, s.res)
 
 	neverPolled := !s.presence.hasToken()
@@ -180,8 +206,8 @@ func (s *Starter) mayFail(ctx context.Context, neverPolled bool) (map[string]boo
 	return names, err
 }
 
-// checkOwner returns an error if the source is published from another PostgreSQL server, was published from a slot, or if another
-// source polls its rows. Otherwise it sets s.presence.
+// checkOwner returns an error if the source is published from another PostgreSQL server, or was published from a slot. Otherwise it
+// sets s.presence.
 func (s *Starter) checkOwner(ctx context.Context, sql *pgx.Conn) error {
 	if err := s.res.FindServer(ctx, slotlock.None, sql); err != nil {
 		return err
@@ -189,17 +215,43 @@ func (s *Starter) checkOwner(ctx context.Context, sql *pgx.Conn) error {
 	if err := s.res.CheckServer(ctx, nil); err != nil {
 		return err
 	}
-	if err := s.res.Records().CheckKind(ctx); err != nil {
-		return err
-	}
-	// Ask at the start of every session, and not only the first. Between two sessions this instance answers no one, so another source may
-	// have begun to poll meanwhile.
-	if err := CheckNoOtherSource(ctx, s.res.Source, sql, s.res.Conn); err != nil {
-		return err
-	}
-
 	me, err := s.res.Records().AsPoller(ctx)
+	if err != nil {
+		return err
+	}
 	s.presence = newPresence(me)
+	if s.presence.hasToken() { // the source is polled already
+		return nil
+	}
+	return s.res.Records().CheckKind(ctx)
+}
+
+// ask returns an error if another source polls the rows of this one. Each session asks, and not only the first. Between two sessions this
+// instance answers no one, so another source may have begun to poll meanwhile.
+func (s *Starter) ask(ctx context.Context, sql *pgx.Conn) error {
+	err := checkNoOtherSource(ctx, s.res, sql, s.presence.me.Load())
+	s.presence.postponeListening()
+	return err
+}
+
+// askWhileReading is ask for a restart, which reads its state from NATS meanwhile. It fails too if the connection to NATS was lost: NATS may
+// have been restored, and a write must not follow from what was read before.
+func (s *Starter) askWhileReading(ctx context.Context, sql *pgx.Conn) error {
+	drops := s.res.Link.State().Drops
+	err := s.ask(ctx, sql)
+	if err == nil && s.res.Link.State().Drops != drops {
+		return errorpolicy.FromNATS(nats.ErrDisconnected)
+	}
+	return err
+}
+
+// askAndWait is ask for a start that does nothing meanwhile. It then takes the token, which another instance may have stored.
+func (s *Starter) askAndWait(ctx context.Context, sql *pgx.Conn) error {
+	if err := s.ask(ctx, sql); err != nil {
+		return err
+	}
+	me, err := s.res.Records().AsPoller(ctx)
+	s.presence.identify(me)
 	return err
 }
 

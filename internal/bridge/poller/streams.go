@@ -299,22 +299,34 @@ func (w *watchedStream) acknowledged(m publish.Mark) {
 	}
 }
 
-// check returns a *publish.LostError if the stream has lost messages that it has acknowledged. Otherwise it saves the stream record.
+// check is findLoss, and then saves the stream record.
+func (w *watchedStream) check(ctx context.Context, s *publish.Stream, idle bool) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if err := w.findLoss(ctx, s, idle); err != nil {
+		return err
+	}
+	return errorpolicy.FromNATS(w.save(ctx))
+}
+
+// inspect is findLoss for a caller without a batch. It writes nothing.
+func (w *watchedStream) inspect(ctx context.Context, s *publish.Stream) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.findLoss(ctx, s, true)
+}
+
+// findLoss returns a *publish.LostError if the stream has lost messages that it has acknowledged. The caller holds w.mu.
 //
 // It makes a full check once in checkEvery, and whenever another instance has reported a loss. At other times it makes a quick check. idle
 // means that the caller has no batch, and leaves the quick check out.
-func (w *watchedStream) check(ctx context.Context, s *publish.Stream, idle bool) (err error) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+func (w *watchedStream) findLoss(ctx context.Context, s *publish.Stream, idle bool) (err error) {
 	w.used = true
 	switch {
 	case w.stored.Disputed || time.Since(w.checkedAt) >= checkEvery:
 		err = w.checkFully(ctx, s)
 	case !idle:
 		err = w.verifyOwn(ctx, s, quickly)
-	}
-	if err == nil {
-		err = w.save(ctx)
 	}
 	return errorpolicy.FromNATS(err)
 }

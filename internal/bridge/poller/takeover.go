@@ -25,8 +25,8 @@ type firstStart struct {
 
 // recordTakeovers calls recordTakeover for the readable outboxes. If the source has polled before and NATS has lost its records, it
 // first records a gap: a note that marked rows may be missing from the streams.
-func recordTakeovers(ctx context.Context, r *instance.Resources, found survey) error {
-	first, err := readFirstStart(ctx, r)
+func recordTakeovers(ctx context.Context, r *instance.Resources, lock *slotlock.Lock, found survey) error {
+	first, err := readFirstStart(ctx, r, lock)
 	if err != nil {
 		return err
 	}
@@ -36,14 +36,14 @@ func recordTakeovers(ctx context.Context, r *instance.Resources, found survey) e
 		}
 		defer source.CloseSQL(ctx, first.sql)
 	}
-	return found.checkEach(r.Source.Outboxes, func(o *source.Outbox) error { return recordTakeover(ctx, r, o, first) })
+	return found.checkEach(r.Source.Outboxes, func(o *source.Outbox) error { return recordTakeover(ctx, r, lock, o, first) })
 }
 
 // readFirstStart finds out whether the outboxes were published before. It returns nil if NATS has a record that the source
 // was polled, because this is then no first start.
 // If the source has polled before, and NATS has lost its records, it records a gap.
-func readFirstStart(ctx context.Context, r *instance.Resources) (*firstStart, error) {
-	store := r.Records().Under(slotlock.None)
+func readFirstStart(ctx context.Context, r *instance.Resources, lock *slotlock.Lock) (*firstStart, error) {
+	store := r.Records().Under(lock)
 	if first, err := store.NeverPolled(ctx); err != nil || !first {
 		return nil, err
 	}
@@ -64,12 +64,12 @@ func readFirstStart(ctx context.Context, r *instance.Resources) (*firstStart, er
 // Commands such as verify expect no message for another relay's rows. A takeover that is wrongly recorded would hide lost
 // events of this source. One that is wrongly left out would make the other relay's rows look missing, and a repair would
 // publish them again.
-func recordTakeover(ctx context.Context, r *instance.Resources, o *source.Outbox, first *firstStart) error {
-	store := r.Records().Under(slotlock.None)
+func recordTakeover(ctx context.Context, r *instance.Resources, lock *slotlock.Lock, o *source.Outbox, first *firstStart) error {
+	store := r.Records().Under(lock)
 	if first != nil {
-		store = r.Records().ReadingOn(first.sql).Under(slotlock.None)
+		store = r.Records().ReadingOn(first.sql).Under(lock)
 	}
-	r.RenewTakeover(ctx, slotlock.None, o)
+	r.RenewTakeover(ctx, lock, o)
 	was, err := store.PolledWith(ctx, o.Table.Name)
 	if kvrecord.StopsOneOutbox(err) {
 		return nil

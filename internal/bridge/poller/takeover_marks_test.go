@@ -8,6 +8,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/accounting/earlier"
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -27,7 +28,7 @@ func TestWhoseMarksAStartFinds(t *testing.T) {
 
 	want := func(name string, first *firstStart, ofAnotherRelay bool) {
 		t.Helper()
-		s.must(recordTakeover(ctx, r, outbox, first))
+		s.must(recordTakeover(ctx, r, slotlock.None, outbox, first))
 		got, err := r.Records().Takeover(ctx, outbox)
 		if err != nil || !got.Recorded || got.Rows != ofAnotherRelay {
 			t.Errorf("%s: the record is %+v, %v", name, got, err)
@@ -62,7 +63,7 @@ func TestWhoseMarksAStartFinds(t *testing.T) {
 	// The outbox waits for the repair of the record, and the others start.
 	_, err = bucket.Put(ctx, parking.MappingKey("app", "public.outbox"), []byte("{"))
 	s.must(err)
-	s.must(recordTakeover(ctx, r, outbox, nil))
+	s.must(recordTakeover(ctx, r, slotlock.None, outbox, nil))
 	if got, _ := r.Records().Takeover(ctx, outbox); got.Recorded {
 		t.Errorf("with a damaged record of the mapping, %+v is recorded", got)
 	}

@@ -29,7 +29,7 @@ func (l *Lock) endTurn() { <-l.turn }
 
 // query returns the only row of a statement on the locked connection. If that connection has ended, the error is ErrLost.
 func (l *Lock) query(ctx context.Context, timeout time.Duration, statement string) ([][]byte, error) {
-	if l == None {
+	if l.turn == nil {
 		return nil, errNoConn
 	}
 	if err := l.beginTurn(ctx); err != nil {
@@ -69,7 +69,7 @@ type Loan struct {
 // Borrow returns the connection of the lock. It calls dial for a lock that has none yet. It also calls dial for None, and after
 // a stream has taken the lock's connection; the new one is then the caller's own.
 func (l *Lock) Borrow(ctx context.Context, dial func() (*pgconn.PgConn, error)) (*Loan, error) {
-	if l == None {
+	if l.turn == nil {
 		return own(dial())
 	}
 	if err := l.beginTurn(ctx); err != nil {

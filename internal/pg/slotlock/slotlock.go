@@ -50,9 +50,14 @@ var ErrLost = errors.New("the connection that holds the start lock was lost")
 // succeeds without a round trip, and Borrow opens a new connection.
 var None = new(Lock)
 
+// After is None for a poller whose start must not write before some check has passed. Check calls wait, which returns that check's result.
+func After(wait func() error) *Lock { return &Lock{wait: wait} }
+
 // Lock is one attempt to take the start lock, and the connection for it. The caller calls Release. A nil Lock is invalid: see None.
 type Lock struct {
 	slot string
+	// wait is set only by After.
+	wait func() error
 	// stopPings ends keepAlive.
 	stopPings context.CancelFunc
 
@@ -60,7 +65,7 @@ type Lock struct {
 	pid   int
 	since int64
 
-	// turn is full while a goroutine uses the fields below.
+	// turn is full while a goroutine uses the fields below. It is nil for None and After.
 	turn chan struct{}
 	// pg is nil until the first call of Borrow.
 	pg *pgconn.PgConn
@@ -102,7 +107,12 @@ func (l *Lock) keepAlive(ctx context.Context) {
 
 // Check returns ErrLost if the lock's session has ended. Call it before each write that the lock protects. It returns nil for None, and
 // after a stream has taken the connection: from then on, the slot protects the writes.
-func (l *Lock) Check(ctx context.Context) error { return l.ping(ctx, answerTimeout) }
+func (l *Lock) Check(ctx context.Context) error {
+	if l.wait != nil {
+		return l.wait()
+	}
+	return l.ping(ctx, answerTimeout)
+}
 
 func (l *Lock) ping(ctx context.Context, timeout time.Duration) error {
 	_, err := l.query(ctx, timeout, "SELECT 1")
@@ -131,7 +141,7 @@ func DropSQL(slot string, confirmed decoder.LSN) string {
 
 // Release closes the connection, unless a stream has taken it. It may be called more than once, and does nothing for None.
 func (l *Lock) Release() {
-	if l == None {
+	if l.turn == nil {
 		return
 	}
 	l.stopPings()

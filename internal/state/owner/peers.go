@@ -134,7 +134,7 @@ func (p *Poller) announce(ctx context.Context, sql *pgx.Conn, asks bool, lasts t
 			FROM unnest($2::int[], $3::int[]) AS t (key, rows)`, appPrefix+p.Token+":"+p.Source, tableKeys, selectionKeys, asks, int32(askLock))
 		err = tx.SendBatch(ctx, &show).Close()
 
-		for end := time.Now().Add(lasts); err == nil; err = retry.Sleep(ctx, readEvery) {
+		for end := time.Now().Add(lasts); err == nil; err = retry.Sleep(ctx, min(readEvery, time.Until(end))) {
 			var look pgx.Batch
 			p.queuePeers(&look, &peers)
 			err = tx.SendBatch(ctx, &look).Close()
