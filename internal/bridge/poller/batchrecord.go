@@ -355,6 +355,18 @@ func (br *batchRecords) share(t *table, parts []int32) {
 	}
 }
 
+// readUnknown reads the records of those locked partitions of which this worker knows none. That saves writeRecord a write that would
+// fail, and a ping. As with share, an SQL statement must succeed in the batch's transaction between this call and the write.
+// A record that cannot be read is left out, and writeRecord meets the error again.
+func (br *batchRecords) readUnknown(ctx context.Context, t *table, parts []int32) map[int32]savedRecord {
+	if t.sql.ByID || t.sql.Whole { // such a batch reads its records anyway, or locks partitions without rows too
+		return nil
+	}
+	unknown := slices.DeleteFunc(slices.Clone(parts), func(part int32) bool { return br.last(t, part).Revision != 0 })
+	read, _ := eachPartition(slices.Values(unknown), func(part int32) (savedRecord, error) { return br.getRecord(ctx, t, br.key(t, part)) })
+	return read
+}
+
 // writeRecords writes a batch record for each partition whose rows are about to be published. If an earlier batch was interrupted,
 // it returns the stream sequence after which the stream has to be read first; otherwise noneSent. end is the stream's last sequence.
 func (br *batchRecords) writeRecords(ctx context.Context, b *batch, end uint64) (after uint64, err error) {
@@ -363,7 +375,7 @@ func (br *batchRecords) writeRecords(ctx context.Context, b *batch, end uint64) 
 		from  uint64
 	}
 	written, errs := eachPartition(maps.Keys(b.read), func(part int32) (r result, err error) {
-		r.saved, r.from, err = br.writeRecord(ctx, b.table, part, b.read[part], end)
+		r.saved, r.from, err = br.writeRecord(ctx, b, part, end)
 		return r, err
 	})
 	after = noneSent
@@ -456,11 +468,15 @@ func (br *batchRecords) isFirstRowUnpublished(ctx context.Context, t *table, par
 //
 // It assumes that the last record that this worker knows of the partition is current, which saves a read. If another instance has written one
 // since, the write fails. It then reads that record, and decides again.
-func (br *batchRecords) writeRecord(ctx context.Context, t *table, part int32, rows *unpublished, end uint64) (saved savedRecord, after uint64, err error) {
+func (br *batchRecords) writeRecord(ctx context.Context, b *batch, part int32, end uint64) (saved savedRecord, after uint64, err error) {
+	t, rows := b.table, b.read[part]
 	key, stream := br.key(t, part), t.Stream.Name
 	known := br.known[key]
 	// fresh means that this is the worker's first batch of the partition. A failover may have come since the last one, and lost marks.
 	fresh := known.Revision == 0
+	if fresh {
+		known = b.earlier[part]
+	}
 	for {
 		before, interrupted := known.batchRecord, false
 		switch {

@@ -38,3 +38,17 @@ func TestARestartAsksTheSameForEachOutbox(t *testing.T) {
 		t.Errorf("the id records of %d outboxes were read with %d requests", outboxes, n)
 	}
 }
+
+func TestTheFirstBatchOfARestartWritesItsRecordAtTheFirstTry(t *testing.T) {
+	t.Parallel()
+	e := newPollEnv(t)
+	e.hasPublished(pollConfig)
+	var writes atomic.Int64
+	nats, url := testkit.ProxyURL(t, e.NATS.BridgeURL())
+	nats.BeforeSending(func(data []byte) { writes.Add(int64(bytes.Count(data, []byte(`"former":`)))) })
+	e.start(strings.Replace(pollConfig, "{{.NATS}}", url, 1))
+	e.WantEvents("outbox", "1 2")
+	if n := writes.Load(); n != 1 {
+		t.Errorf("the batch record was written %d times", n)
+	}
+}

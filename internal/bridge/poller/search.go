@@ -2,6 +2,8 @@ package poller
 
 import (
 	"context"
+	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -44,8 +46,8 @@ func (t *table) search(ctx context.Context, parked *parkedRows) (due []int32, er
 	if !t.sql.Indexed {
 		return everyPartition(), nil
 	}
-	if time.Now().Before(t.ahead.until) {
-		return t.ahead.due, nil
+	if due, counts := t.ahead.result(&t.lockLog, time.Now()); counts {
+		return due, nil
 	}
 	if len(t.ahead.due) > 0 && !t.ahead.usedFloor { // the floor may hide those rows, as it does one whose order value is NULL
 		t.floor.reset()
@@ -96,18 +98,59 @@ func (s *partitionSearch) read(rows pgx.Rows) error {
 	return err
 }
 
-// foundAhead is the result of a search that was made before its table's turn in a pass. It stands for that table's search up to until.
+// foundAhead is the result of a search that was made before its table's turn in a pass. It stands for that table's search, without the
+// partitions that other workers have locked since.
 type foundAhead struct {
 	due       []int32
 	usedFloor bool
-	until     time.Time
+	// locks is the count of the table's lockLog before the search.
+	locks int64
+	// until is how long the result counts if it leaves no partition.
+	until time.Time
+	// distrusted is set if another instance has probably published the rows: see distrustAhead.
+	distrusted bool
+}
+
+// result returns the partitions that are left, and whether that saves a new search.
+func (a *foundAhead) result(log *lockLog, now time.Time) (due []int32, counts bool) {
+	if due = log.untouched(a.due, a.locks); len(due) > 0 {
+		return due, !a.distrusted
+	}
+	return nil, now.Before(a.until)
+}
+
+// lockLog tells which partitions of an outbox the workers of this instance have locked since some moment. It only saves round trips.
+type lockLog struct {
+	count atomic.Int64
+	// last holds for each partition the count after it was last locked.
+	last [partitions]atomic.Int64
+}
+
+// add records that a batch has locked some partitions.
+func (l *lockLog) add(parts []int32) {
+	count := l.count.Add(1)
+	for _, part := range parts {
+		l.last[part].Store(count)
+	}
+}
+
+// untouched returns those of some partitions that no batch has locked since the count had a value.
+func (l *lockLog) untouched(parts []int32, since int64) []int32 {
+	return slices.DeleteFunc(slices.Clone(parts), func(part int32) bool { return l.last[part].Load() > since })
+}
+
+// distrustAhead makes the worker search again before each further batch of its group. A batch calls it if it has found no rows.
+// Another instance may then be just ahead of this worker, and a search costs less than such a batch.
+func (w *worker) distrustAhead() {
+	for _, t := range w.tables {
+		t.ahead.distrusted = true
+	}
 }
 
 // searchAhead makes the searches of some outboxes in one round trip, and leaves the results to their next polls. mayPoll tells which
 // outboxes the worker would poll.
 //
-// Batches of earlier outboxes let the results age. So an empty one counts for only a part of poll.max_delay. Of those with rows only
-// the first counts, because other workers may have published the rest by their turn.
+// Batches of earlier outboxes let the results age. So an empty one counts for only a part of poll.max_delay.
 func (w *worker) searchAhead(ctx context.Context, tables []*table, mayPoll func(*table) bool) error {
 	tables = w.companions(tables, func(t *table) bool { return t.sql.Indexed && mayPoll(t) })
 	var searches []*partitionSearch
@@ -115,6 +158,7 @@ func (w *worker) searchAhead(ctx context.Context, tables []*table, mayPoll func(
 		t.releaseUnkept()
 		s := t.newSearch(w.parked, time.Now())
 		searches = append(searches, s)
+		t.ahead = foundAhead{locks: t.lockLog.count.Load()}
 		batch.Queue(s.query, s.args...).Query(s.read)
 	})
 	if took == nil {
@@ -124,15 +168,11 @@ func (w *worker) searchAhead(ctx context.Context, tables []*table, mayPoll func(
 		return err
 	}
 
-	now, hasRows := time.Now(), false
+	now := time.Now()
 	for i, t := range tables {
 		s := searches[i]
 		t.floor.searched(s.usesFloor, s.heads, now.Add(-took[i]), now)
-		t.ahead = foundAhead{due: s.due, usedFloor: s.usesFloor}
-		if len(s.due) == 0 || !hasRows {
-			t.ahead.until = now.Add(w.res.Config.Poll.MaxDelay / 4)
-		}
-		hasRows = hasRows || len(s.due) > 0
+		t.ahead.due, t.ahead.usedFloor, t.ahead.until = s.due, s.usesFloor, now.Add(w.res.Config.Poll.MaxDelay/4)
 	}
 	return nil
 }

@@ -274,6 +274,13 @@ func (w *watchedStream) lostUpTo() uint64 {
 	return w.own.LostUpTo
 }
 
+// hadRecord reports whether the bucket had a record of the stream when the session began.
+func (w *watchedStream) hadRecord() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return !w.lacksRecord
+}
+
 // endWithoutRecord returns the stream's last sequence as the session's first batch saw it. It returns 0 if the session began
 // with a record of the stream. end is the last sequence now, and the first call remembers it. unrecordedFrom uses the result
 // to search for messages whose batch records were lost.

@@ -143,6 +143,8 @@ type progress struct {
 	// start.
 	opened atomic.Pointer[opening]
 	floor  floor
+	// lockLog lets a worker use the result of an earlier search: see foundAhead.
+	lockLog lockLog
 	// behindSince is the time since which every batch has left rows unpublished. It is nil if the last batch has left none. It is reported
 	// as the lag of the outbox: see timeBehind.
 	behindSince atomic.Pointer[time.Time]

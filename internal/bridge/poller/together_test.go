@@ -56,26 +56,60 @@ func (s *stepped) fullPass(p *lead) {
 	s.must(err)
 }
 
+// transactions returns how many a poller has begun, with that of this call. Each round trip outside a transaction is one.
+func (s *stepped) transactions(p *lead) (n int) {
+	s.Helper()
+	const query = "SELECT split_part(virtualtransaction, '/', 2)::int FROM pg_locks WHERE pid = pg_backend_pid() LIMIT 1"
+	s.must(p.db.QueryRow(s.Context(), query).Scan(&n))
+	return n
+}
+
+func TestOutboxesWithRowsAreSearchedAgainOnlyBehindAnotherInstance(t *testing.T) {
+	t.Parallel()
+	s := newStepped(t)
+	p := s.openTenants(4)
+	for i, outbox := range p.tables {
+		s.exec(fmt.Sprintf("INSERT INTO %s (id, event_type, key) VALUES (%d, %[2]d, 'a')", outbox.Table.Name, i))
+		outbox.floor.reset()
+		outbox.floor.lastFull = 0 // a busy machine may have made it look slow
+	}
+	s.must(p.searchAhead(t.Context(), p.tables, p.chores.mayPoll))
+	wantSearch := func(when string, outbox *table, partitions, statements int) {
+		t.Helper()
+		before := s.transactions(p)
+		due, err := outbox.search(t.Context(), p.parked)
+		if sent := s.transactions(p) - before - 1; err != nil || len(due) != partitions || min(sent, 1) != statements {
+			t.Errorf("%s: found %v with %d statements: %v", when, due, sent, err)
+		}
+	}
+	poll := func(outbox *table) {
+		_, _, err := p.poll(t.Context(), outbox)
+		s.must(err)
+	}
+
+	wantSearch("before any batch", p.tables[1], 1, 0)
+	poll(p.tables[1])
+	wantSearch("after a batch of this instance", p.tables[1], 0, 0)
+	wantSearch("after a batch of another outbox", p.tables[2], 1, 0)
+	s.exec("UPDATE t2 SET published_at = now(); UPDATE t3 SET published_at = now()")
+	poll(p.tables[2])
+	wantSearch("behind another instance", p.tables[3], 0, 1)
+	wantSearch("where that has left a row", p.tables[4], 1, 1)
+}
+
 func TestIdleOutboxesShareTheirRoundTrips(t *testing.T) {
 	t.Parallel()
 	s := newStepped(t)
 	const outboxes = groupSize + 5
 	p := s.openTenants(outboxes - 1)
-	// Each round trip outside a transaction is a transaction, and the server numbers those of a session.
-	transactions := func() (n int) {
-		const query = "SELECT split_part(virtualtransaction, '/', 2)::int FROM pg_locks WHERE pid = pg_backend_pid() LIMIT 1"
-		s.must(p.db.QueryRow(t.Context(), query).Scan(&n))
-		return n
-	}
-
-	before := transactions()
+	before := s.transactions(p)
 	s.fullPass(p)
 	for _, outbox := range p.tables {
 		outbox.floor.lastFull = 0
 	}
 	_, err := p.chores.countBacklog(t.Context())
 	s.must(err)
-	if n := transactions() - before; n >= outboxes {
+	if n := s.transactions(p) - before; n >= outboxes {
 		t.Errorf("the checks, searches and counts of %d outboxes took %d transactions", outboxes, n)
 	}
 
@@ -153,6 +187,7 @@ func TestARowWithoutAnOrderValueIsFoundBehindABusyOutbox(t *testing.T) {
 	}
 
 	s.must(p.searchAhead(t.Context(), p.tables, p.chores.mayPoll))
+	p.distrustAhead()
 	second := p.tables[1]
 	second.floor.until = time.Now().Add(time.Hour) // its turn comes while the floor applies
 	if due, err := second.search(t.Context(), p.parked); len(due) != 1 || err != nil {
