@@ -3,7 +3,8 @@
 // PostgreSQL releases a new slot until replication starts, so the slot cannot protect its own start. The start lock is a session advisory
 // lock on the replication connection that will stream, and ends with that connection.
 //
-// A function that the lock protects takes it as an argument. A caller that goes on without the lock passes None.
+// A function that the lock protects takes it as an argument. A caller that goes on without the lock passes None, and a poller's restart
+// passes the result of After.
 package slotlock
 
 import (
