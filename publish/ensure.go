@@ -162,8 +162,8 @@ func (c *Conn) widenStream(ctx context.Context, s StreamConfig, info *streamInfo
 	if len(wider) == len(info.config.Subjects) && allCovered(info.config.Subjects, wider) {
 		return nil
 	}
-	if err := s.allowChange(ctx); err != nil {
-		return err
+	if s.BeforeChange != nil {
+		return c.widenOnceAllowed(ctx, s, info, subjects)
 	}
 	raw, err := json.Marshal(wider)
 	if err != nil {
@@ -179,6 +179,20 @@ func (c *Conn) widenStream(ctx context.Context, s StreamConfig, info *streamInfo
 	c.log.Info("stream subjects extended", "stream", s.Name, "subjects", wider)
 	info.config = answer.Config
 	return nil
+}
+
+// widenOnceAllowed calls s.BeforeChange, and then widenStream. It reads the stream again in between, because that call may wait. An update
+// replaces the whole configuration, so it would undo what others have changed meanwhile.
+func (c *Conn) widenOnceAllowed(ctx context.Context, s StreamConfig, info *streamInfo, subjects []string) error {
+	if err := s.allowChange(ctx); err != nil {
+		return err
+	}
+	now, err := c.streamInfo(ctx, s.Name)
+	if err != nil {
+		return err
+	}
+	*info, s.BeforeChange = *now, nil
+	return c.widenStream(ctx, s, info, subjects)
 }
 
 // widened returns has, extended so that it covers subjects. If subjects are missing and s.Create is not set, it returns an error.
