@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/inprocess"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -87,6 +88,36 @@ func TestAPollerOpensAGapIfNATSHasGoneBack(t *testing.T) {
 			s.poll("last")
 			s.wantGap(false)
 			s.wantStored("new lost1 lost2 last")
+		})
+	}
+}
+
+// A first start records the source before it records an outbox's mapping and message ids.
+func TestAPollerOpensAGapIfNATSHasGoneBackIntoItsFirstStart(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		lost []string
+		gap  bool
+	}{
+		"before the ids":     {[]string{parking.IDsKey("app", "public.outbox")}, true},
+		"before the mapping": {[]string{parking.IDsKey("app", "public.outbox"), parking.MappingKey("app", "public.outbox")}, true},
+		"without a loss":     {[]string{parking.IDsKey("app", "public.outbox"), parking.MappingKey("app", "public.outbox")}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := markedScene(t, markByHand("theirs"))
+			inprocess.AcceptAll(t, s.config(), "another relay")
+			s.poll("kept")
+			bucket, err := s.js.Stream(t.Context(), publish.ParkedStream)
+			s.must(err)
+			for _, key := range c.lost {
+				s.must(bucket.Purge(t.Context(), jetstream.WithPurgeSubject("$KV."+publish.ParkedBucket+"."+key)))
+			}
+			if c.gap {
+				s.exec(markByHand("lost"))
+			}
+			s.poll("last")
+			s.wantGap(c.gap)
 		})
 	}
 }

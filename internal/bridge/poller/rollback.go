@@ -182,7 +182,9 @@ func (s *rollbackSearch) readRows(ctx context.Context, outboxes []*source.Outbox
 
 	for _, o := range outboxes {
 		t, as := described.Fitting(o), ids.ByTable[o.Table.Name]
-		if t == nil || !t.Has(t.MarkColumn()) || as.Stream != o.StreamName { // a new or moved outbox has no messages in this stream
+		// A new or moved outbox has no messages in this stream. But without any id record, NATS may have gone back into the first start.
+		isNew := as.Stream != o.StreamName && ids.WereWritten()
+		if t == nil || !t.Has(t.MarkColumn()) || isNew {
 			continue
 		}
 		switch err := s.readRowsOf(ctx, sql, o, t, as.Moved, nextXID); {
@@ -219,9 +221,14 @@ func (s *rollbackSearch) readRowsOf(ctx context.Context, sql *pgx.Conn, o *sourc
 	if err != nil {
 		return err
 	}
-	mapping, _, err := record.Decode(entry)
-	if err != nil || outboxsql.MarkOf(mapping.Mapping).Column != t.MarkColumn() { // the source has never set this mark
-		return err
+	marked := s.streams[o.StreamName]
+	known := marked.known
+	if entry != nil {
+		mapping, _, err := record.Decode(entry)
+		if err != nil || outboxsql.MarkOf(mapping.Mapping).Column != t.MarkColumn() { // the source has never set this mark
+			return err
+		}
+		known = known.with(entry.At, false)
 	}
 	takeover, err := s.store.Takeover(ctx, o)
 	if err != nil {
@@ -234,8 +241,6 @@ func (s *rollbackSearch) readRowsOf(ctx context.Context, sql *pgx.Conn, o *sourc
 		return err
 	}, "lock_timeout = 1s", "statement_timeout = 10s", "jit = off")
 
-	marked := s.streams[o.StreamName]
-	known := marked.known.with(entry.At, false)
 	known.at = known.at.Add(s.natsToPostgres)
 	known = known.with(moved, !moved.IsZero())
 	for _, r := range last {
