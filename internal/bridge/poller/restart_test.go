@@ -16,7 +16,8 @@ func TestARestartAsksTheSameForEachOutbox(t *testing.T) {
 	t.Parallel()
 	const tenants = 12
 	e := newPollEnv(t)
-	config := e.withTenants(tenants)
+	// During a slow start, the service examines the outboxes too, once in each interval.
+	config := strings.Replace(e.withTenants(tenants), "interval: 1s", "interval: 1h", 1)
 	first := e.start(config)
 	first.awaitReady()
 	noError(t, first.stop())
@@ -31,7 +32,7 @@ func TestARestartAsksTheSameForEachOutbox(t *testing.T) {
 	e.WantEvents("outbox", "1")
 
 	const outboxes = tenants + 1
-	if n := examined.Load(); n < outboxes || n >= 3*outboxes { // the service may count the backlog of a slow start
+	if n := examined.Load(); n < outboxes || n >= 3*outboxes { // after a slow start, the check of the indexes is due again
 		t.Errorf("%d outboxes were examined %d times", outboxes, n)
 	}
 	if n := idReads.Load(); n < outboxes || n > 6*outboxes {
