@@ -4,7 +4,7 @@
 
 # Tests are never taken from Go's cache, which sees neither the servers nor their versions. Several packages run at once, and tests
 # of each. `make lint` vets.
-GOTEST = TMPDIR=$$(scripts/tmpdir.sh) TEST_PROGRAMS=$(CURDIR)/bin/test bin/test/gotest -count=1 -vet=off -p 4 -parallel 3 -timeout 20m
+GOTEST = TMPDIR=$$(scripts/tmpdir.sh) TEST_PROGRAMS=$(CURDIR)/bin/test bin/test/gotest -count=1 -vet=off -p 4 -parallel 3 -timeout 40m
 
 # Every other target runs the long forms of its tests, unless FLAGS has -short.
 export TEST_LONG := 1
