@@ -355,7 +355,7 @@ func (br *batchRecords) share(t *table, parts []int32) {
 	}
 }
 
-// readUnknown reads the records of those locked partitions of which this worker knows none. That saves writeRecord a write that would
+// readUnknown reads the record of each locked partition, unless this worker knows one already. That saves writeRecord a write that would
 // fail, and a ping. As with share, an SQL statement must succeed in the batch's transaction between this call and the write.
 // A record that cannot be read is left out, and writeRecord meets the error again.
 func (br *batchRecords) readUnknown(ctx context.Context, t *table, parts []int32) map[int32]savedRecord {

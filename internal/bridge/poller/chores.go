@@ -89,7 +89,8 @@ func (c *chores) begin(ctx context.Context) error {
 	if err := c.removeOld(ctx); err != nil {
 		return errorpolicy.FromNATS(err)
 	}
-	c.removeOld, c.followedAt = nil, time.Now()
+	c.removeOld = nil
+	c.followedAt = time.Now()
 	return c.presence.claim(ctx, c.res, c.db.Conn)
 }
 

@@ -183,8 +183,8 @@ func (s *rollbackSearch) readRows(ctx context.Context, outboxes []*source.Outbox
 	for _, o := range outboxes {
 		t, as := described.Fitting(o), ids.ByTable[o.Table.Name]
 		// A new or moved outbox has no messages in this stream. But without any id record, NATS may have gone back into the first start.
-		isNew := as.Stream != o.StreamName && ids.WereWritten()
-		if t == nil || !t.Has(t.MarkColumn()) || isNew {
+		isNewOrMoved := as.Stream != o.StreamName && ids.WereWritten()
+		if t == nil || !t.Has(t.MarkColumn()) || isNewOrMoved {
 			continue
 		}
 		switch err := s.readRowsOf(ctx, sql, o, t, as.Moved, nextXID); {

@@ -113,7 +113,8 @@ type foundAhead struct {
 
 // result returns the partitions that are left, and whether that saves a new search.
 func (a *foundAhead) result(log *lockLog, now time.Time) (due []int32, counts bool) {
-	if due = log.untouched(a.due, a.locks); len(due) > 0 {
+	due = log.untouched(a.due, a.locks)
+	if len(due) > 0 {
 		return due, !a.distrusted
 	}
 	return nil, now.Before(a.until)
@@ -172,7 +173,9 @@ func (w *worker) searchAhead(ctx context.Context, tables []*table, mayPoll func(
 	for i, t := range tables {
 		s := searches[i]
 		t.floor.searched(s.usesFloor, s.heads, now.Add(-took[i]), now)
-		t.ahead.due, t.ahead.usedFloor, t.ahead.until = s.due, s.usesFloor, now.Add(w.res.Config.Poll.MaxDelay/4)
+		t.ahead.due = s.due
+		t.ahead.usedFloor = s.usesFloor
+		t.ahead.until = now.Add(w.res.Config.Poll.MaxDelay / 4)
 	}
 	return nil
 }
