@@ -191,7 +191,8 @@ func (c *Conn) widenOnceAllowed(ctx context.Context, s StreamConfig, info *strea
 	if err != nil {
 		return err
 	}
-	*info, s.BeforeChange = *now, nil
+	*info = *now
+	s.BeforeChange = nil
 	return c.widenStream(ctx, s, info, subjects)
 }
 
