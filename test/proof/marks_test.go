@@ -115,9 +115,47 @@ func TestAPollerOpensAGapIfNATSHasGoneBackIntoItsFirstStart(t *testing.T) {
 			}
 			if c.gap {
 				s.exec(markByHand("lost"))
+				s.awaitGap()
+				return
 			}
 			s.poll("last")
-			s.wantGap(c.gap)
+			s.wantGap(false)
+		})
+	}
+}
+
+// NATS has no record of the outbox then. Only in a table of tidegate migrate are the marks known to be tidegate's.
+func TestAPollerOpensAGapIfNATSHasGoneBackToBeforeAnOutboxWasAdded(t *testing.T) {
+	t.Parallel()
+	const ofMigrate = "ALTER TABLE added SET (autovacuum_vacuum_insert_threshold = 50000, autovacuum_analyze_threshold = 20000)"
+	for name, c := range map[string]struct {
+		setup, markedAt string
+		renamed, gap    bool
+	}{
+		"a table of migrate":   {setup: ofMigrate, markedAt: young, gap: true},
+		"older than NATS":      {setup: ofMigrate, markedAt: old},
+		"another relay's":      {markedAt: young},
+		"under its other name": {setup: ofMigrate, markedAt: young, renamed: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := markedScene(t, "CREATE TABLE added (LIKE outbox INCLUDING ALL, published_at timestamptz);"+c.setup)
+			s.poll("kept")
+			if c.renamed {
+				bucket, err := s.js.KeyValue(t.Context(), publish.ParkedBucket)
+				s.must(err)
+				s.must(bucket.Delete(t.Context(), parking.IDsKey("app", "public.former")))
+			}
+			s.exec("INSERT INTO added (id, published_at) VALUES ('lost', " + c.markedAt + ")")
+			s.outboxes += ", {table: public.added, stream: OUTBOX}"
+			if !c.gap {
+				s.poll("last")
+				s.wantGap(false)
+				return
+			}
+			s.awaitGap()
+			s.recover(flags{})
+			s.wantStored("kept lost")
 		})
 	}
 }

@@ -181,13 +181,15 @@ func (s *rollbackSearch) readRows(ctx context.Context, outboxes []*source.Outbox
 	}
 
 	for _, o := range outboxes {
-		t, as := described.Fitting(o), ids.ByTable[o.Table.Name]
-		// A new or moved outbox has no messages in this stream. But without any id record, NATS may have gone back into the first start.
-		isNewOrMoved := as.Stream != o.StreamName && ids.WereWritten()
-		if t == nil || !t.Has(t.MarkColumn()) || isNewOrMoved {
+		t := described.Fitting(o)
+		if t == nil || !t.Has(t.MarkColumn()) {
 			continue
 		}
-		switch err := s.readRowsOf(ctx, sql, o, t, as.Moved, nextXID); {
+		published, err := mayHavePublished(ctx, sql, ids, o)
+		if published {
+			err = s.readRowsOf(ctx, sql, o, t, ids.ByTable[t.Name].Moved, nextXID)
+		}
+		switch {
 		case err == nil:
 		case ctx.Err() != nil || sql.IsClosed():
 			return err
@@ -196,6 +198,21 @@ func (s *rollbackSearch) readRows(ctx context.Context, outboxes []*source.Outbox
 		}
 	}
 	return nil
+}
+
+// mayHavePublished reports whether the source may have published an outbox to its present stream, and under its present name. An outbox
+// without an id record looks new, but NATS may have gone back to before that was written.
+func mayHavePublished(ctx context.Context, sql *pgx.Conn, ids records.IDs, o *source.Outbox) (bool, error) {
+	as, damaged := ids.Of(o.Table.Name)
+	switch {
+	case as.Table != "":
+		return as.Stream == o.StreamName, nil
+	case !ids.WereWritten(): // NATS may have gone back into the first start
+		return true, nil
+	case as.RecordDeleted || damaged != nil: // the table may have had another name
+		return false, nil
+	}
+	return outboxsql.MadeByMigrate(ctx, sql, o.Table.Name) // the marks of any other table may be another relay's
 }
 
 // readClocks sets natsToPostgres and hereToPostgres, and returns the next transaction id.
