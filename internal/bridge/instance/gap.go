@@ -9,11 +9,9 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/notice"
 )
 
-// ShowGap reads whether the source has an open gap, and reports it. It narrows one whose rows a replay has published.
-func (r *Resources) ShowGap(ctx context.Context) error { return r.ShowGapUnder(ctx, slotlock.None) }
-
-// ShowGapUnder is ShowGap for a start, whose writes need lock.
-func (r *Resources) ShowGapUnder(ctx context.Context, lock *slotlock.Lock) error {
+// ShowGap reads whether the source has an open gap, and reports it. It narrows one whose rows a replay has published, and checks lock
+// before that.
+func (r *Resources) ShowGap(ctx context.Context, lock *slotlock.Lock) error {
 	gap, err := records.Of(r.Source, r.Conn).Under(lock).NarrowGap(ctx)
 	if r.ReportDamage(err) { // no new row depends on it
 		r.hasGap.Store(true)
@@ -38,6 +36,6 @@ func (r *Resources) ShowGapUnder(ctx context.Context, lock *slotlock.Lock) error
 // RefreshGap notices that a command has closed the gap. While a bridge runs, only that bridge opens one.
 func (r *Resources) RefreshGap(ctx context.Context) {
 	if r.hasGap.Load() {
-		_ = r.ShowGap(ctx) // after an error the gap is still reported
+		_ = r.ShowGap(ctx, slotlock.None) // after an error the gap is still reported
 	}
 }

@@ -14,13 +14,8 @@ import (
 
 // EnsureStreams creates or checks the streams of all outboxes and the bucket of parked rows. A stream is never created again if
 // the checkpoint refers to messages in it. It sets each outbox's Stream and r.Bucket. The bucket is the last of the results. cp may be
-// nil.
-func (r *Resources) EnsureStreams(ctx context.Context, cp *publish.Checkpoint) ([]*publish.Stream, error) {
-	return r.EnsureStreamsUnder(ctx, slotlock.None, cp)
-}
-
-// EnsureStreamsUnder is EnsureStreams, and checks lock before it creates or changes anything.
-func (r *Resources) EnsureStreamsUnder(ctx context.Context, lock *slotlock.Lock, cp *publish.Checkpoint) ([]*publish.Stream, error) {
+// nil. It checks lock before it creates or changes anything.
+func (r *Resources) EnsureStreams(ctx context.Context, lock *slotlock.Lock, cp *publish.Checkpoint) ([]*publish.Stream, error) {
 	r.Source.RecallSubjects(cp)
 	var streams []*publish.Stream
 	for _, sc := range r.Config.Streams {

@@ -130,7 +130,7 @@ func (s *rollbackSearch) run(ctx context.Context, outboxes []*source.Outbox) err
 	if err := s.store.OpenGapOver(ctx, closed, gap); err != nil {
 		return err
 	}
-	return s.res.ShowGap(ctx)
+	return s.res.ShowGap(ctx, slotlock.None)
 }
 
 // readKnown reads for each stream when NATS has last recorded something that can explain a mark without a message. That is an

@@ -124,13 +124,13 @@ func adviseOnLostBucket(err error) error {
 // previous relay (see recordTakeover). Later, rows that this instance has marked could be mistaken for those.
 // Each step that may write to NATS gets lock: see question.
 func (s *Starter) runPoller(ctx context.Context, lock *slotlock.Lock, cp *publish.Checkpoint, found survey) error {
-	if _, err := s.res.EnsureStreamsUnder(ctx, lock, cp); err != nil {
+	if _, err := s.res.EnsureStreams(ctx, lock, cp); err != nil {
 		return err
 	}
 	if err := recordTakeovers(ctx, s.res, lock, found); err != nil {
 		return err
 	}
-	if err := s.res.ShowGapUnder(ctx, lock); err != nil {
+	if err := s.res.ShowGap(ctx, lock); err != nil {
 		return err
 	}
 	stopSearch := s.searchRollback(ctx, lock, found)

@@ -159,7 +159,7 @@ func keepOpen(ctx context.Context, s *pipeline.Session, now *pgx.Conn, gap *miss
 	if err := records.Of(s.Resources.Source, s.Resources.Conn).Under(slotlock.None).RecordGap(ctx, gap); err != nil {
 		return err
 	}
-	return s.Resources.ShowGap(ctx)
+	return s.Resources.ShowGap(ctx, slotlock.None)
 }
 
 // compare compares only the gap if that has proof, and otherwise all rows. otherGap means that an earlier incident has left a gap open. The

@@ -20,6 +20,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/ordered"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
@@ -58,7 +59,7 @@ func newRig(t *testing.T, url string, server *testkit.NATSServer) *rig {
 	res := instance.NewResources(src)
 	g.must(res.DialNATS(t.Context()))
 	t.Cleanup(res.Conn.Close)
-	_, err = res.EnsureStreams(t.Context(), nil)
+	_, err = res.EnsureStreams(t.Context(), slotlock.None, nil)
 	g.must(err)
 	g.beginSession(res, pipeline.ModeResume)
 	return g

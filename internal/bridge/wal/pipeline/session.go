@@ -21,6 +21,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/geo/lookup"
 	"github.com/tidegate-cdc/tidegate/internal/ordered"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/owner"
@@ -357,7 +358,7 @@ func (s *Session) prepare(ctx context.Context) (err error) {
 	if s.saved.Overlaps {
 		s.transformer.SkipOverlap(s.WALEnd(), s.saved.ForeignUpTo, s.Log)
 	}
-	if err := b.ShowGap(ctx); err != nil {
+	if err := b.ShowGap(ctx, slotlock.None); err != nil {
 		return err
 	}
 	return s.parker.Load(ctx)

@@ -206,7 +206,7 @@ func checkpointAppears(g *rig) {
 
 func lostHistory(g *rig) {
 	ctx := g.t.Context()
-	_, err := g.res.EnsureStreams(ctx, nil)
+	_, err := g.res.EnsureStreams(ctx, slotlock.None, nil)
 	g.must(err)
 	want := func(when string, o pipeline.Options, cp *publish.Checkpoint, want bool) {
 		g.t.Helper()
@@ -281,7 +281,7 @@ func replayNeedsHistory(g *rig) {
 }
 
 func replayNeedsStreams(g *rig) {
-	_, err := g.res.EnsureStreams(g.t.Context(), nil)
+	_, err := g.res.EnsureStreams(g.t.Context(), slotlock.None, nil)
 	g.must(err)
 	g.exec("ALTER TABLE NAME ADD seq bigint GENERATED ALWAYS AS IDENTITY")
 	cp := g.streaming()

@@ -118,7 +118,7 @@ func (g *rig) save(cp *publish.Checkpoint) {
 
 // storeEvent puts an event of the source into its stream.
 func (g *rig) storeEvent() {
-	_, err := g.res.EnsureStreams(g.t.Context(), nil)
+	_, err := g.res.EnsureStreams(g.t.Context(), slotlock.None, nil)
 	g.must(err)
 	m := nats.NewMsg("outbox.order.placed")
 	m.Header.Set(jetstream.MsgIDHeader, string(event.AppendMsgID(nil, g.name, "public."+g.name, []byte("1"), "")))

@@ -19,7 +19,7 @@ func (s *Starter) prepareNATS(ctx context.Context, lock *slotlock.Lock, found *f
 	if err := s.openCheckpoints(ctx, found.stored); err != nil {
 		return nil, err
 	}
-	streams, err := s.res.EnsureStreams(ctx, found.checkpoint)
+	streams, err := s.res.EnsureStreams(ctx, slotlock.None, found.checkpoint)
 	if err != nil {
 		return nil, err
 	}
