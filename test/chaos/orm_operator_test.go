@@ -17,6 +17,9 @@ var (
 	printedStatement = regexp.MustCompile(`\b(?:GRANT|ALTER TABLE|CREATE INDEX|UPDATE [^;\n]+ SET) [^;\n]+`)
 	// failedCheck finds a failure in the output of doctor, with its fixes.
 	failedCheck = regexp.MustCompile(`(?m)^fail .*\n(?: .*\n)*`)
+	// parkedRow finds the number of a parked row in a list, and printedRetry the command that retries one.
+	parkedRow    = regexp.MustCompile(`(?m)^(\d+) +parked `)
+	printedRetry = regexp.MustCompile(`tidegate (parked retry \d+)`)
 	// warnsOfTypes finds the warning that an index is in the way of a change of type.
 	warnsOfTypes = regexp.MustCompile(`(?is)drop.*type|type.*drop`)
 )
@@ -97,8 +100,7 @@ func (s *ormApp) complaint() string {
 			out += strings.Join(failedCheck.FindAllString(findings, -1), "")
 		}
 		if strings.Contains(out, "Next: tidegate parked") {
-			rows, _ := s.tidegate("parked")
-			out += rows
+			out += s.showParked()
 		}
 		return out
 	}
@@ -111,6 +113,17 @@ func (s *ormApp) complaint() string {
 	return "the bridge has exited: " + line.Error + "\n" + line.Hint
 }
 
+// showParked returns the list of parked rows, and what tidegate parked show says about the first.
+func (s *ormApp) showParked() string {
+	list, _ := s.tidegate("parked")
+	first := parkedRow.FindStringSubmatch(list)
+	if first == nil {
+		return list
+	}
+	shown, _ := s.tidegate("parked", "show", first[1])
+	return list + shown
+}
+
 // followHint runs the SQL and the commands that a text names. A fix may fail if the migration has gone on since it was printed.
 func (s *ormApp) followHint(text string) {
 	for _, sql := range printedStatement.FindAllString(text, -1) {
@@ -119,7 +132,11 @@ func (s *ormApp) followHint(text string) {
 	if strings.Contains(text, "init --sql") {
 		s.runInitSQL()
 	}
-	for _, command := range []string{"verify --repair", "parked retry --all"} {
+	commands := []string{"verify --repair", "parked retry --all"}
+	if retry := printedRetry.FindStringSubmatch(text); retry != nil {
+		commands = append(commands, retry[1])
+	}
+	for _, command := range commands {
 		if strings.Contains(text, "tidegate "+command) {
 			command += s.withoutFinishedRows(command, text)
 			out, err := s.tidegate(strings.Fields(command)...)
