@@ -81,7 +81,8 @@ func (h *history) wantPublishing() {
 func (h *history) publishes() bool {
 	var probe *row
 	h.await("the source publishes", func() bool {
-		if probe == nil && slices.ContainsFunc(h.running(), (*actor).isActive) {
+		mayBeLost := probe != nil && h.mayLack(probe) && h.progress() != unfinished
+		if (probe == nil || mayBeLost) && slices.ContainsFunc(h.running(), (*actor).isActive) {
 			probe = h.write()
 		}
 		return len(h.running()) == 0 || probe != nil && probe.isIn(h.messages())
