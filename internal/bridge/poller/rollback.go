@@ -210,7 +210,7 @@ func mayHavePublished(ctx context.Context, sql *pgx.Conn, ids records.IDs, o *so
 	case !ids.WereWritten(): // NATS may have gone back into the first start
 		return true, nil
 	case as.RecordDeleted || damaged != nil: // the table may have had another name
-		return false, nil
+		return false, damaged
 	}
 	return outboxsql.MadeByMigrate(ctx, sql, o.Table.Name) // the marks of any other table may be another relay's
 }
