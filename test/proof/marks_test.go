@@ -124,22 +124,21 @@ func TestAPollerOpensAGapIfNATSHasGoneBackIntoItsFirstStart(t *testing.T) {
 	}
 }
 
-// NATS has no record of the outbox then. Only in a table of tidegate migrate are the marks known to be tidegate's.
+// NATS has no record of the outbox then. Its marks count as tidegate's, unless the configuration names their column.
 func TestAPollerOpensAGapIfNATSHasGoneBackToBeforeAnOutboxWasAdded(t *testing.T) {
 	t.Parallel()
-	const ofMigrate = "ALTER TABLE added SET (autovacuum_vacuum_insert_threshold = 50000, autovacuum_analyze_threshold = 20000)"
 	for name, c := range map[string]struct {
-		setup, markedAt string
-		renamed, gap    bool
+		keys, markedAt string
+		renamed, gap   bool
 	}{
-		"a table of migrate":   {setup: ofMigrate, markedAt: young, gap: true},
-		"older than NATS":      {setup: ofMigrate, markedAt: old},
-		"another relay's":      {markedAt: young},
-		"under its other name": {setup: ofMigrate, markedAt: young, renamed: true},
+		"the default mark":     {markedAt: young, gap: true},
+		"older than NATS":      {markedAt: old},
+		"another relay's":      {keys: "published: published_at", markedAt: young},
+		"under its other name": {markedAt: young, renamed: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s := markedScene(t, "CREATE TABLE added (LIKE outbox INCLUDING ALL, published_at timestamptz);"+c.setup)
+			s := markedScene(t, "CREATE TABLE added (LIKE outbox INCLUDING ALL, published_at timestamptz)")
 			s.poll("kept")
 			if c.renamed {
 				bucket, err := s.js.KeyValue(t.Context(), publish.ParkedBucket)
@@ -147,7 +146,7 @@ func TestAPollerOpensAGapIfNATSHasGoneBackToBeforeAnOutboxWasAdded(t *testing.T)
 				s.must(bucket.Delete(t.Context(), parking.IDsKey("app", "public.former")))
 			}
 			s.exec("INSERT INTO added (id, published_at) VALUES ('lost', " + c.markedAt + ")")
-			s.outboxes += ", {table: public.added, stream: OUTBOX}"
+			s.outboxes += ", {table: public.added, stream: OUTBOX, " + c.keys + "}"
 			if !c.gap {
 				s.poll("last")
 				s.wantGap(false)

@@ -182,14 +182,10 @@ func (s *rollbackSearch) readRows(ctx context.Context, outboxes []*source.Outbox
 
 	for _, o := range outboxes {
 		t := described.Fitting(o)
-		if t == nil || !t.Has(t.MarkColumn()) {
+		if t == nil || !t.Has(t.MarkColumn()) || hasMoved(ids, o) {
 			continue
 		}
-		published, err := mayHavePublished(ctx, sql, ids, o)
-		if published {
-			err = s.readRowsOf(ctx, sql, o, t, ids.ByTable[t.Name].Moved, nextXID)
-		}
-		switch {
+		switch err := s.readRowsOf(ctx, sql, o, t, ids.ByTable[t.Name].Moved, nextXID); {
 		case err == nil:
 		case ctx.Err() != nil || sql.IsClosed():
 			return err
@@ -200,19 +196,14 @@ func (s *rollbackSearch) readRows(ctx context.Context, outboxes []*source.Outbox
 	return nil
 }
 
-// mayHavePublished reports whether the source may have published an outbox to its present stream, and under its present name. An outbox
-// without an id record looks new, but NATS may have gone back to before that was written.
-func mayHavePublished(ctx context.Context, sql *pgx.Conn, ids records.IDs, o *source.Outbox) (bool, error) {
+// hasMoved reports whether an outbox may have been published to another stream, or under another name. One that only lacks its id record has
+// not: it looks new, but NATS may have gone back to before that was written. If another relay has marked its rows, its takeover says so.
+func hasMoved(ids records.IDs, o *source.Outbox) bool {
 	as, damaged := ids.Of(o.Table.Name)
-	switch {
-	case as.Table != "":
-		return as.Stream == o.StreamName, nil
-	case !ids.WereWritten(): // NATS may have gone back into the first start
-		return true, nil
-	case as.RecordDeleted || damaged != nil: // the table may have had another name
-		return false, damaged
+	if as.Table != "" {
+		return as.Stream != o.StreamName
 	}
-	return outboxsql.MadeByMigrate(ctx, sql, o.Table.Name) // the marks of any other table may be another relay's
+	return as.RecordDeleted || damaged != nil
 }
 
 // readClocks sets natsToPostgres and hereToPostgres, and returns the next transaction id.
