@@ -231,7 +231,11 @@ func (s *rollbackSearch) readRowsOf(ctx context.Context, sql *pgx.Conn, o *sourc
 	}
 	marked := s.streams[o.StreamName]
 	known := marked.known
-	if entry != nil {
+	if entry == nil { // an added outbox may still lack its grants, which the session reports
+		if may, err := outboxsql.MayRead(ctx, sql, t.Name); err != nil || !may {
+			return err
+		}
+	} else {
 		mapping, _, err := record.Decode(entry)
 		if err != nil || outboxsql.MarkOf(mapping.Mapping).Column != t.MarkColumn() { // the source has never set this mark
 			return err
