@@ -94,6 +94,9 @@ func TestOutboxRowWhoseIDCannotBeConvertedCanBeDiscarded(t *testing.T) {
 				INSERT INTO outbox (id, aggregate_type, aggregate_id, event_type, payload, sent_at) VALUES (E'a\x81', 'boat', E'b\x8d', 'named', '1', NULL),
 				('next', 'boat', 'other', 'named', '2', NULL), (E'c\x81', 'boat', 'other', 'named', '3', now())`)
 			s.grant(t, c)
+			if kind == "poll" { // another relay has marked the last row
+				s.succeed(t, c, "accept", "--yes")
+			}
 			p := s.launch(t, c)
 			s.awaitParked(t, 1)
 			s.bodies(t, 1)
