@@ -251,7 +251,7 @@ func (s *rollbackSearch) readRowsOf(ctx context.Context, sql *pgx.Conn, o *sourc
 	err = outboxsql.Reading(ctx, sql, func(tx pgx.Tx) (err error) {
 		last, err = outboxsql.LastMarked(ctx, tx, t, takeover, nextXID, lastMarks)
 		return err
-	}, "lock_timeout = 1s", "statement_timeout = 10s", "jit = off")
+	}, "lock_timeout = 1s", "statement_timeout = 10s", "jit = off", "enable_seqscan = off", "enable_bitmapscan = off")
 
 	known.at = known.at.Add(s.natsToPostgres)
 	known = known.with(moved, !moved.IsZero())
