@@ -131,6 +131,8 @@ func TestRowsStayAfterALossIfTheClockOfTheDatabaseIsAhead(t *testing.T) {
 	c.shift("1h")
 	c.acceptLostCheckpoint()
 	c.RestartAndCheck(t, 1, 10)
+	c.Bridge = inprocess.Start(t, c.Config) // maintain waits until the slot has passed what other tests write
+	defer c.Bridge.Stop(t)
 
 	cfg := *c.Config
 	cfg.Retention.Keep = 30 * time.Minute
