@@ -1,6 +1,7 @@
 package testkit
 
 import (
+	"context"
 	"fmt"
 	"math"
 	"os"
@@ -92,5 +93,16 @@ func Eventually(t testing.TB, timeout time.Duration, condition func() bool, form
 	}
 	if !Drained(timeout, left) {
 		t.Fatalf("not within %v: %s", timeout, fmt.Sprintf(format, args...))
+	}
+}
+
+// WithGrace returns a context that ends some seconds after ctx. It is for a commit: the server may complete one that its client has given up,
+// after the test has counted the rows. The limit is for a server that a fault keeps from answering.
+func WithGrace(ctx context.Context) (context.Context, context.CancelFunc) {
+	later, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	stop := context.AfterFunc(ctx, func() { time.AfterFunc(Patience(5*time.Second), cancel) })
+	return later, func() {
+		stop()
+		cancel()
 	}
 }

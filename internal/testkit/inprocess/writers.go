@@ -37,7 +37,7 @@ func InsertConcurrently(t *testing.T, url string) (end func()) {
 	return end
 }
 
-// insertUntilError opens one connection, and inserts rows until the connection fails.
+// insertUntilError opens one connection, and inserts rows until the connection fails or ctx ends.
 func insertUntilError(ctx context.Context, url string, w int) {
 	conn, err := pgx.Connect(ctx, url)
 	if err != nil {
@@ -46,15 +46,17 @@ func insertUntilError(ctx context.Context, url string, w int) {
 	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
 	pace := time.NewTicker(2 * time.Millisecond)
 	defer pace.Stop()
+	finishing, cancel := testkit.WithGrace(ctx)
+	defer cancel()
 	for range pace.C {
 		end := "COMMIT"
 		if rand.N(10) == 0 {
 			end = "ROLLBACK"
 		}
-		_, err := conn.Exec(ctx, fmt.Sprintf("BEGIN; INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload) "+
+		_, err := conn.Exec(finishing, fmt.Sprintf("BEGIN; INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload) "+
 			"SELECT 'order', 'w%d-' || (g %% 5), 'placed', to_jsonb(repeat('x', %d)) FROM generate_series(1, %d) g; %s",
 			w, rand.N(300), 1+rand.N(8), end))
-		if err != nil {
+		if err != nil || ctx.Err() != nil {
 			return
 		}
 	}

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
 // Writer writes transactions of outbox rows over several connections. Some are rolled back, some in part to a savepoint, and one connection
@@ -46,15 +48,21 @@ func Write(t testing.TB, url string, rate int, seed uint64) *Writer {
 	w.done.Go(func() {
 		w.work(ctx, busyPause, func(ctx context.Context, conn *pgx.Conn) error {
 			next = (next + 1) % busy
-			_, err := conn.Exec(ctx, insertBusy, fmt.Sprintf("busy%d", next), busyRows)
-			return err
+			tx, err := conn.Begin(ctx)
+			if err != nil {
+				return err
+			}
+			if _, err := tx.Exec(ctx, insertBusy, fmt.Sprintf("busy%d", next), busyRows); err != nil {
+				return err
+			}
+			return commit(ctx, tx)
 		})
 	})
 	t.Cleanup(w.End)
 	return w
 }
 
-// End stops writing. It may be called repeatedly.
+// End stops writing, and waits for the commits that have begun. It may be called repeatedly.
 func (w *Writer) End() {
 	w.stop()
 	w.done.Wait()
@@ -119,6 +127,13 @@ func (a author) transaction(ctx context.Context, conn *pgx.Conn) error {
 	if a.random.IntN(10) == 0 {
 		return tx.Rollback(ctx)
 	}
+	return commit(ctx, tx)
+}
+
+// commit waits for the outcome, even if the writer is ended meanwhile.
+func commit(ctx context.Context, tx pgx.Tx) error {
+	ctx, cancel := testkit.WithGrace(ctx)
+	defer cancel()
 	return tx.Commit(ctx)
 }
 
