@@ -40,6 +40,8 @@ type Config struct {
 	Waits pgsession.Waits
 	// DialNATS, unless nil, replaces TCP for the connections to NATS. Tests set it.
 	DialNATS func(network, address string) (net.Conn, error)
+	// IgnoresStalls is set by tests that run a bridge in their own process, where other tests can keep it from running for a second.
+	IgnoresStalls bool
 
 	credentials *credentials // nil unless Load has made the Config; copies share it
 }

@@ -4,6 +4,7 @@ import (
 	"flag"
 	"os"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 
@@ -46,7 +47,7 @@ func leaves(t reflect.Type, path string) []string {
 		var all []string
 		for i := range t.NumField() {
 			name := t.Field(i).Tag.Get("key")
-			setByProgram := t == reflect.TypeFor[config.Config]() && (t.Field(i).Name == "Waits" || t.Field(i).Name == "DialNATS")
+			setByProgram := t == reflect.TypeFor[config.Config]() && slices.Contains([]string{"Waits", "DialNATS", "IgnoresStalls"}, t.Field(i).Name)
 			if !t.Field(i).IsExported() || setByProgram {
 				continue
 			}

@@ -74,6 +74,7 @@ func (e *pollEnv) load(text string) *config.Config {
 	if err != nil {
 		e.t.Fatal(err)
 	}
+	cfg.IgnoresStalls = true
 	return cfg
 }
 

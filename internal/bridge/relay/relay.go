@@ -82,8 +82,12 @@ func (r *Relay) PostgresFault() string {
 // RunSessions publishes until ctx ends or an error is permanent. After a clean stop it returns nil. Permanent errors are *exitcode.Error.
 func (r *Relay) RunSessions(ctx context.Context) error {
 	watchPermissions := func(ctx context.Context) { r.Resources.Permissions.Run(ctx, r.Resources.Source.TryNATS) }
+	watchers := []func(context.Context){watchPermissions}
+	if !r.Resources.Config.IgnoresStalls {
+		watchers = append(watchers, r.Resources.Stall.Watch)
+	}
 	// Stall detection goes on during the shutdown, which still sends messages.
-	defer retry.InBackground(context.WithoutCancel(ctx), r.Resources.Stall.Watch, watchPermissions)()
+	defer retry.InBackground(context.WithoutCancel(ctx), watchers...)()
 	return r.retrySessions(ctx)
 }
 

@@ -39,7 +39,7 @@ const OutboxTable = `CREATE TABLE outbox (
 	aggregate_type text NOT NULL, aggregate_id text NOT NULL, event_type text NOT NULL, payload jsonb,
 	created_at timestamptz NOT NULL DEFAULT now())`
 
-// Load loads a configuration as the program does.
+// Load loads a configuration as the program does, for a bridge in the test's process.
 func Load(t *testing.T, text string, values any) *config.Config {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "tidegate.yaml")
@@ -50,6 +50,7 @@ func Load(t *testing.T, text string, values any) *config.Config {
 	if err != nil {
 		t.Fatal(err)
 	}
+	cfg.IgnoresStalls = true
 	return cfg
 }
 
