@@ -175,9 +175,17 @@ func (r *costRun) start(e *environment, o *options) (*process, error) {
 	if err := os.WriteFile(file, fmt.Appendf(nil, costConfig, r.database, r.kind, url, e.natsURL, port), 0o600); err != nil {
 		return nil, err
 	}
-	cmd := exec.Command(cmp.Or(r.bridge.program, o.tidegate), "run", "--config", file)
-	cmd.Env = cleanEnv(r.bridge.env...)
-	return startProcess(e.held, r.database, cmd)
+	command := func(args ...string) *exec.Cmd {
+		cmd := exec.Command(cmp.Or(r.bridge.program, o.tidegate), append(args, "--config", file)...)
+		cmd.Env = cleanEnv(r.bridge.env...)
+		return cmd
+	}
+	if r.kind == "poll" { // the old rows count as another relay's
+		if out, err := command("accept", "--yes").CombinedOutput(); err != nil {
+			return nil, fmt.Errorf("confirm the takeover of %s: %w: %s", r.database, err, out)
+		}
+	}
+	return startProcess(e.held, r.database, command("run"))
 }
 
 func (r *costRun) measure(ctx context.Context, e *environment, proc *process, lasts time.Duration) error {

@@ -64,6 +64,15 @@ func TestResumeIsMeasured(t *testing.T) {
 	}
 }
 
+func TestCostsAreCounted(t *testing.T) {
+	testkit.Long(t)
+	var out bytes.Buffer
+	err := run([]string{"-cost", "-rows", "100", "-duration", "2s"}, nil, &out, t.Output())
+	if err != nil || !strings.Contains(out.String(), "polling") {
+		t.Fatalf("%v:\n%s", err, &out)
+	}
+}
+
 // The benchmark fails unless the stream has exactly one message for each row.
 func TestOutboxesAreCounted(t *testing.T) {
 	testkit.Long(t)
