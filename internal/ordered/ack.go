@@ -41,7 +41,7 @@ func readAck(m *nats.Msg) (pubAck, error) {
 }
 
 // parseAck reads the JSON that servers usually send, without allocating: a flat object with stream and sequence, and no escapes
-// in its strings. For anything else ok is false, and decodeAck must read it. Without it, a backlog is about 6 % slower.
+// in its strings. For anything else ok is false, and decodeAck must read it. Without it, a row costs the bridge a fifth more CPU time.
 func parseAck(data []byte) (a pubAck, ok bool) {
 	c := ackCursor{data}
 	if !c.take('{') {
