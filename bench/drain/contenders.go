@@ -121,16 +121,7 @@ func (p *pass) bridgeCommand(r rival) (*exec.Cmd, error) {
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		return nil, err
 	}
-	if p.options.profile != "" && r.program == "" {
-		return self("bridge", file, profilePath(p.options.profile, p))
-	}
-	program := r.program
-	if program == "" {
-		program = p.options.tidegate
-	}
-	cmd := exec.Command(program, "run", "--config", file)
-	cmd.Env = cleanEnv(r.env...)
-	return cmd, nil
+	return p.options.runCommand(r, file, profilePath(p.options.profile, p))
 }
 
 // watchBridge measures a bridge that has been started. The time ends when the server stored the last row, or at the limit.

@@ -8,7 +8,6 @@ import (
 	"io"
 	"math/rand/v2"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -175,17 +174,12 @@ func (r *costRun) start(e *environment, o *options) (*process, error) {
 	if err := os.WriteFile(file, fmt.Appendf(nil, costConfig, r.database, r.kind, url, e.natsURL, port), 0o600); err != nil {
 		return nil, err
 	}
-	command := func(args ...string) *exec.Cmd {
-		cmd := exec.Command(cmp.Or(r.bridge.program, o.tidegate), append(args, "--config", file)...)
-		cmd.Env = cleanEnv(r.bridge.env...)
-		return cmd
-	}
 	if r.kind == "poll" { // the old rows count as another relay's
-		if out, err := command("accept", "--yes").CombinedOutput(); err != nil {
+		if out, err := o.command(r.bridge, "accept", "--yes", "--config", file).CombinedOutput(); err != nil {
 			return nil, fmt.Errorf("confirm the takeover of %s: %w: %s", r.database, err, out)
 		}
 	}
-	return startProcess(e.held, r.database, command("run"))
+	return startProcess(e.held, r.database, o.command(r.bridge, "run", "--config", file))
 }
 
 func (r *costRun) measure(ctx context.Context, e *environment, proc *process, lasts time.Duration) error {

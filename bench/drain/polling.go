@@ -1,13 +1,11 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
 	"io"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"time"
@@ -97,13 +95,10 @@ func (p *pass) polling(ctx context.Context, r rival) (f figures, err error) {
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		return f, err
 	}
-	cmd := exec.Command(cmp.Or(r.program, p.options.tidegate), "run", "--config", file)
-	if p.options.profile != "" && r.program == "" {
-		if cmd, err = self("bridge", file, profilePath(p.options.profile, p)+"-polling"); err != nil {
-			return f, err
-		}
+	cmd, err := p.options.runCommand(r, file, profilePath(p.options.profile, p)+"-polling")
+	if err != nil {
+		return f, err
 	}
-	cmd.Env = cleanEnv(r.env...)
 	proc, err := startProcess(p.held, "polling", cmd)
 	if err != nil {
 		return f, err

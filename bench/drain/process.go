@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"os"
@@ -121,6 +122,26 @@ func cleanEnv(more ...string) []string {
 		}
 	}
 	return append(env, more...)
+}
+
+// command returns a call of a bridge's program, in that bridge's environment.
+func (o *options) command(r rival, args ...string) *exec.Cmd {
+	cmd := exec.Command(cmp.Or(r.program, o.tidegate), args...)
+	cmd.Env = cleanEnv(r.env...)
+	return cmd
+}
+
+// runCommand returns the command that runs a bridge with a configuration file. With -profile, today's bridge runs inside a child of this
+// program, which writes its profiles to files whose paths begin with profile.
+func (o *options) runCommand(r rival, file, profile string) (*exec.Cmd, error) {
+	if o.profile == "" || r.program != "" {
+		return o.command(r, "run", "--config", file), nil
+	}
+	cmd, err := self("bridge", file, profile)
+	if err == nil {
+		cmd.Env = cleanEnv(r.env...)
+	}
+	return cmd, err
 }
 
 // self returns a command that runs this program as a child process.

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -126,13 +125,10 @@ func (p *pass) newOrders(ctx context.Context, rows int, subject string) error {
 
 // withBridge runs the bridge of newOrders while do runs.
 func (p *pass) withBridge(r rival, do func(*process) error) (err error) {
-	cmd := exec.Command(cmp.Or(r.program, p.options.tidegate), "run", "--config", "tidegate.yaml")
-	if p.options.profile != "" && r.program == "" {
-		if cmd, err = self("bridge", filepath.Join(p.held.Dir(), "tidegate.yaml"), filepath.Join(p.options.profile, p.slot)); err != nil {
-			return err
-		}
+	cmd, err := p.options.runCommand(r, filepath.Join(p.held.Dir(), "tidegate.yaml"), filepath.Join(p.options.profile, p.slot))
+	if err != nil {
+		return err
 	}
-	cmd.Env = cleanEnv(r.env...)
 	proc, err := startProcess(p.held, nameBridge, cmd)
 	if err != nil {
 		return err

@@ -2,7 +2,6 @@ package main
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -158,8 +157,7 @@ func (r *tenantRun) command(m *meter, role string, args ...string) (*exec.Cmd, e
 	file := filepath.Join(r.held.Dir(), args[0]+".yaml")
 	text := fmt.Sprintf(tenantsConfig, r.kind, m.postgresURL(role), streamName, m.natsHost, r.listen) + r.forEach(tenantConfig)
 	bridge := r.options.bridges()[r.bridge]
-	cmd := exec.Command(cmp.Or(bridge.program, r.options.tidegate), append(args, "--config", file)...)
-	cmd.Env = cleanEnv(bridge.env...)
+	cmd := r.options.command(bridge, append(args, "--config", file)...)
 	return cmd, os.WriteFile(file, []byte(text), 0o600)
 }
 
