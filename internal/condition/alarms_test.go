@@ -154,6 +154,10 @@ func TestWhenATroubleIsCritical(t *testing.T) {
 			"rows were passed over":    func(f *Facts) { f.Unsent = []slotmonitor.Unsent{{Reason: rowstate.PassedOver}} },
 			"a suspended table":        func(f *Facts) { f.Tables = []changes.Status{{State: changes.Suspended}} },
 			"a grave consumer problem": consumer(consumers.Critical),
+			"a polled outbox that has just stopped": func(f *Facts) {
+				f.Config.Source.Kind = "poll"
+				f.Bridge.Degraded = []health.Problem{{What: health.ProblemOutbox + " public.t", Since: f.Now}}
+			},
 		},
 		"warn@0 critical@2": {
 			"a start that does not end": func(f *Facts) { f.Bridge.Ready = false },

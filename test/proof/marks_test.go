@@ -323,21 +323,31 @@ func TestATakeoverIsAcceptedOnce(t *testing.T) {
 	s.wantStored("first second third")
 }
 
+// A slot records a takeover only if its configuration names the mark. Otherwise only its id record shows that it has run.
 func TestASwitchFromASlotNeedsNoDecision(t *testing.T) {
 	t.Parallel()
-	s := markedScene(t, insertSQL("expired", young))
-	s.kind = withSlot
-	s.runBridge()
-	s.expire()
-	s.exec("UPDATE outbox SET status = 'SENT', sent_at = now()")
-	testkit.DropSlots(t, s.url)
-	checkpoints, err := s.js.KeyValue(t.Context(), publish.Bucket)
-	s.must(err)
-	s.must(checkpoints.Delete(t.Context(), "app"))
+	for name, ofSlot := range map[string]string{
+		"the slot knew the mark": fmt.Sprintf(outboxOf, "outbox"),
+		"it did not":             "{table: public.outbox, stream: OUTBOX, only: {aggregate_type: [order]}}",
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := markedScene(t, insertSQL("expired", young))
+			withMark := s.outboxes
+			s.kind, s.outboxes = withSlot, ofSlot
+			s.runBridge()
+			s.expire()
+			s.exec("UPDATE outbox SET status = 'SENT', sent_at = now()")
+			testkit.DropSlots(t, s.url)
+			checkpoints, err := s.js.KeyValue(t.Context(), publish.Bucket)
+			s.must(err)
+			s.must(checkpoints.Delete(t.Context(), "app"))
 
-	s.kind = polling
-	s.poll("first")
-	s.poll("second")
-	s.wantGap(false)
-	s.wantStored("expired first second")
+			s.kind, s.outboxes = polling, withMark
+			s.poll("first")
+			s.poll("second")
+			s.wantGap(false)
+			s.wantStored("expired first second")
+		})
+	}
 }

@@ -37,6 +37,7 @@ func TestRowsOfAFormerSourceAreNotPublishedAgain(t *testing.T) {
 	const renamed = `already published as source "former"`
 	s.store("B", "another/public.b/"+uuid(9), hour(1))
 	s.store("B", "app/public.b/"+uuid(8), hour(1))
+	s.store("B", "neighbour/public.b/"+uuid(7), hour(1)) // the rows of several sources are looked up together
 	for n := range 4 {
 		s.store("B", "former/public.b/"+uuid(n), hour(1))
 	}
