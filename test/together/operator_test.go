@@ -21,6 +21,9 @@ func (h *history) finish() {
 	h.wantPublishing()
 	h.awaitRows()
 	testkit.Eventually(h, timeout/3, func() bool { return !h.HasOpenGap(h) }, "no gap is open")
+	if h.endless && !h.mode.Polls() { // if confirmations are held, only wal_sender_timeout ends that, and verify waits no longer than it
+		h.AwaitConfirmed(h, endlessTimeout)
+	}
 	if h.keepsRows() {
 		h.run(verifier)
 	}
