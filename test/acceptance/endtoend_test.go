@@ -8,7 +8,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/testkit/load"
 )
 
-// `make test` runs this test, and no other of the package.
+// `make test-nocgo` also runs this test, and no other of the package.
 func TestRowsArriveOnceFromEndToEnd(t *testing.T) {
 	for _, mode := range []env.Mode{env.Slot, env.Mark} {
 		t.Run(mode.String(), func(t *testing.T) {
