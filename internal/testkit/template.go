@@ -22,6 +22,11 @@ func newCluster(ctx context.Context, o pgcluster.Options) (cluster *pgcluster.Cl
 	if o.StandbyOf != nil || o.CopyOf != nil {
 		return pgcluster.New(ctx, o)
 	}
+	if o.BinDir == "" {
+		if o.BinDir, err = defaultBinDir(); err != nil {
+			return nil, err
+		}
+	}
 	if o.Template, err = clusterTemplate(ctx, o.BinDir); err != nil {
 		return nil, err
 	}
@@ -33,6 +38,9 @@ func newCluster(ctx context.Context, o pgcluster.Options) (cluster *pgcluster.Cl
 	}
 	return cluster, nil
 }
+
+// defaultBinDir searches only once, because the search runs pg_config.
+var defaultBinDir = sync.OnceValues(pgcluster.FindBinaries)
 
 // makingTemplate keeps the tests of one binary from running initdb side by side.
 var makingTemplate sync.Mutex
@@ -58,12 +66,7 @@ func clusterTemplate(ctx context.Context, binDir string) (string, error) {
 
 // templatePath returns a path for each user and each build of PostgreSQL. It is beside the built programs, so the test
 // binaries of a checkout share it. The go command skips a folder that begins with an underscore.
-func templatePath(binDir string) (path string, err error) {
-	if binDir == "" {
-		if binDir, err = pgcluster.FindBinaries(); err != nil {
-			return "", err
-		}
-	}
+func templatePath(binDir string) (string, error) {
 	server, err := os.Stat(filepath.Join(binDir, "postgres"))
 	if err != nil {
 		return "", err
