@@ -28,6 +28,7 @@ func encodedEnv(t *testing.T, encoding, client string) *env {
 
 // Every event is parked, and must come back as it was published: once, in order, and not past its table's marker.
 func TestAnyTextIsParkedAndAppliedInAnyEncoding(t *testing.T) {
+	testkit.Heavy(t)
 	t.Parallel()
 	for i, encodings := range []string{
 		"LATIN1 UTF8", "WIN1252 UTF8", "LATIN1 DEFAULT", "WIN1252 DEFAULT", "SQL_ASCII UTF8", "SQL_ASCII DEFAULT", "EUC_JP DEFAULT", "UTF8 DEFAULT",

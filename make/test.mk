@@ -22,7 +22,7 @@ PROCESSORS := 1
 # Go caches no test program, and linking them is a quarter of the work. It does not link one again that is up to date in the folder of -o.
 # With -o, it would add debugging information, which slows each link. These tests wait much, so more of them run at once.
 test: programs ## run the short tests of the packages that decide about rows or alerts (FLAGS='-run Name -v')
-	$(GOTEST) -short -p 5 -parallel 5 -exec 'env GOMAXPROCS=$(PROCESSORS)' -ldflags=-s -o bin/test/packages/ \
+	$(GOTEST) -short -p 5 -parallel 4 -exec 'env GOMAXPROCS=$(PROCESSORS)' -ldflags=-s -o bin/test/packages/ \
 		$(FLAGS) $(call longest_first,$(call unless,race,$(filter-out $(EMBEDDED),$(CONCURRENT))) $(QUICK))
 
 # Each package runs once. Those with the race detector run beside the others, which mostly wait.
@@ -70,7 +70,9 @@ QUICK = $(call longest_first,$(filter-out $(SLOW) $(CONCURRENT),$(PACKAGES)))
 PLAIN = $(strip $(call unless,quick,$(QUICK)) $(call unless,slow,$(SLOW)))
 
 LONGEST := ./internal/bridge/poller ./test/proof ./internal/bridge/wal/start ./internal/accounting/unsent ./internal/accounting/selfcheck \
-	./test/together ./internal/bridge/wal/parker ./internal/bridge/wal/tablecopy ./internal/ordered
+	./test/keys ./test/together ./internal/bridge/wal/parker ./internal/bridge/wal/tablecopy ./internal/ordered ./internal/operate/maintain \
+	./internal/compare/missing ./internal/operate/accept ./internal/operate/monitor ./internal/operate/remove ./internal/outboxsql \
+	./internal/tables/catalog ./outbox
 
 # `make test` leaves these out. They test the built program as a whole, how it is installed and upgraded, commands that only
 # explain, or the repository and its tools.

@@ -184,6 +184,7 @@ func (k *terminator) count(conn *pgx.Conn) {
 }
 
 func TestEventsMatchChangesAfterASessionIsTerminated(t *testing.T) {
+	testkit.Heavy(t)
 	t.Parallel()
 	url := database(t)
 	testkit.Exec(t, url, changeTables)

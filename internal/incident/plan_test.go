@@ -146,6 +146,7 @@ func (w *world) recoverOnce(killedAfter int) error {
 
 // Whatever has happened, and after whichever step the first run is killed, a few runs end with a source that can run and lacks nothing.
 func TestEveryStateHasAWayOutAndNoCircle(t *testing.T) {
+	testkit.Heavy(t)
 	const runs = 4 // the steps by hand, a first start, a slot that turns out to be stuck, and the rest
 	states := 0
 	for start := range worlds() {

@@ -117,6 +117,7 @@ func TestMonitorFollowsASlotFromCreationToDrop(t *testing.T) {
 
 // The slot is not read. Each write waits until the monitor has seen it. In its first minute, the forecast must not raise the level.
 func TestInactiveSlotIsReportedBeforeItIsLost(t *testing.T) {
+	testkit.Heavy(t)
 	url := testkit.SharedPostgres(t).PlainDatabase(t)
 	set(t, url, "max_slot_wal_keep_size", "64MB")
 	defer set(t, url, "max_slot_wal_keep_size", "-1")

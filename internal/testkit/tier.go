@@ -35,10 +35,11 @@ func RealClock(t testing.TB, awaited string) {
 	}
 }
 
-// CountsCost marks a test that sets up many outboxes only to count what they cost. It decides about no row, so -short leaves it out.
-func CountsCost(t testing.TB) {
+// Heavy marks a test that takes more than a second of CPU time, and that no planted bug needs. -short, and so `make test`, leaves it out.
+// CI runs it.
+func Heavy(t testing.TB) {
 	t.Helper()
 	if testing.Short() {
-		t.Skip("counts the cost of many outboxes")
+		t.Skip("a heavy test: run it without -short")
 	}
 }

@@ -131,6 +131,7 @@ func TestAReplayedGapIsNotPublishedAgain(t *testing.T) {
 
 // Between the plan and the replay, a row is written that needs a decision.
 func TestAPlanIsCompletedIfTheReplayLacksProof(t *testing.T) {
+	testkit.Heavy(t)
 	t.Parallel()
 	s := expiredScene(t)
 	s.cutHere()
@@ -148,6 +149,7 @@ func TestAPlanIsCompletedIfTheReplayLacksProof(t *testing.T) {
 }
 
 func TestARecoveryReportsAGapThatItsStreamCannotHold(t *testing.T) {
+	testkit.Heavy(t)
 	t.Parallel()
 	s := newScene(t, withSlot, plainTable)
 	s.runBridge()

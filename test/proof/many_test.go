@@ -242,7 +242,7 @@ func (s *tenants) compare(ctx context.Context) (stored map[string]int64, failed 
 }
 
 func TestNoCostGrowsFasterThanTheNumberOfOutboxes(t *testing.T) {
-	testkit.CountsCost(t)
+	testkit.Heavy(t)
 	t.Parallel()
 	const few, many = 2, 7
 	// A bridge that is waited for is asked again and again, so the count of such requests depends on the clock.
@@ -291,6 +291,7 @@ func (s *tenants) asLimited(do func()) {
 }
 
 func TestACommandGoesOnWithTheOutboxesThatItCanRead(t *testing.T) {
+	testkit.Heavy(t)
 	t.Parallel()
 	forBothKinds(t, func(t *testing.T, kind string) {
 		s := newTenants(t, kind, 6)

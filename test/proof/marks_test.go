@@ -94,6 +94,7 @@ func TestAPollerOpensAGapIfNATSHasGoneBack(t *testing.T) {
 
 // A first start records the source before it records an outbox's mapping and message ids.
 func TestAPollerOpensAGapIfNATSHasGoneBackIntoItsFirstStart(t *testing.T) {
+	testkit.Heavy(t)
 	t.Parallel()
 	for name, c := range map[string]struct {
 		lost []string
@@ -161,6 +162,7 @@ func TestAPollerOpensAGapIfNATSHasGoneBackToBeforeAnOutboxWasAdded(t *testing.T)
 
 // The rows' times show that they came after all that the stream has removed.
 func TestAGapIsOpenedAlthoughOlderMessagesHaveExpired(t *testing.T) {
+	testkit.Heavy(t)
 	t.Parallel()
 	s := markedScene(t, "")
 	s.poll("expired")
@@ -306,6 +308,7 @@ func TestMarksInAnEmptyNATSAreRecovered(t *testing.T) {
 }
 
 func TestATakeoverIsAcceptedOnce(t *testing.T) {
+	testkit.Heavy(t)
 	t.Parallel()
 	s := markedScene(t, markByHand("theirs"))
 	s.wantUndecided()

@@ -29,6 +29,7 @@ func (s *scene) wantStoredInAnyOrder(want string) {
 }
 
 func TestAReplayPublishesAndCountsTheRowsOfEveryOutbox(t *testing.T) {
+	testkit.Heavy(t)
 	t.Parallel()
 	s := newSceneOfThree(t, "INSERT INTO other (id, aggregate_id, payload) VALUES ('a', 'a', ''), ('parked before', 'b', repeat('x', 3000))")
 	s.loseSlotWith("b")
@@ -48,6 +49,7 @@ func TestAReplayPublishesAndCountsTheRowsOfEveryOutbox(t *testing.T) {
 }
 
 func TestARepairOfOneOutboxSettlesNoRowOfAnother(t *testing.T) {
+	testkit.Heavy(t)
 	t.Parallel()
 	s := newSceneOfThree(t, "INSERT INTO outbox (id, status) VALUES ('a', 'FAILED'); INSERT INTO other (id, status) VALUES ('b', 'FAILED'), ('c', 'FAILED')")
 	s.exec("UPDATE outbox SET status = 'NEW'; UPDATE other SET status = 'NEW'")

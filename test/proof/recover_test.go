@@ -345,6 +345,7 @@ func TestRecoverHasTablesCopiedIfRowsAreMissingWithoutACause(t *testing.T) {
 }
 
 func TestAStoppedBridgeHidesNoLossOfATable(t *testing.T) {
+	testkit.Heavy(t)
 	t.Parallel()
 	s := newScene(t, withSlot, plainTable+"CREATE TABLE piers (id int PRIMARY KEY);"+insertSQL("first", young))
 	s.tables = "{table: public.piers, stream: OUTBOX, columns: [], geometry: none}"
@@ -358,6 +359,7 @@ func TestAStoppedBridgeHidesNoLossOfATable(t *testing.T) {
 }
 
 func TestAPlanNamesTheRowsThatAnotherRelayMayHaveSent(t *testing.T) {
+	testkit.Heavy(t)
 	t.Parallel()
 	forBothKinds(t, func(t *testing.T, kind string) {
 		s := newScene(t, kind, plainTable+insertSQL("first", young))

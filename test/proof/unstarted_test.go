@@ -146,6 +146,7 @@ func TestAnUnreadRecordIsNoProofOfAFirstStart(t *testing.T) {
 }
 
 func TestARepairBeforeTheFirstStartPublishesTheRowsThatItsWindowAsksFor(t *testing.T) {
+	testkit.Heavy(t)
 	t.Parallel()
 	for status, window := range map[string]missing.Window{"NEW": {All: true}, "SENT": {FromID: "wanted"}} {
 		t.Run(status, func(t *testing.T) {

@@ -55,7 +55,10 @@ var shortSeeds = []uint64{
 }
 
 // In the long form, SEED is the first seed, and SEEDS their number. PROGRAM is another program to test.
-func TestSeveralProcessesCostNoMoreThanOne(t *testing.T) { runSeeds(t, shortSeeds, draw) }
+func TestSeveralProcessesCostNoMoreThanOne(t *testing.T) {
+	testkit.Heavy(t)
+	runSeeds(t, shortSeeds, draw)
+}
 
 // endlessSeeds are the seeds of the short form.
 var endlessSeeds = []uint64{

@@ -47,6 +47,7 @@ func wantOutput(t *testing.T, out string, parts ...string) {
 //
 // The former relay has sent all others.
 func TestARewriteIsNoRequeueAndHidesNone(t *testing.T) {
+	testkit.Heavy(t)
 	t.Parallel()
 	const (
 		existing                    = 3100 // more than records.MostIDs, so the boundary cannot list them
@@ -88,6 +89,7 @@ func TestARewriteIsNoRequeueAndHidesNone(t *testing.T) {
 }
 
 func TestANewSlotIsNoProofOfAFirstStart(t *testing.T) {
+	testkit.Heavy(t)
 	t.Parallel()
 	for name, c := range map[string]struct {
 		lost          []string
@@ -132,6 +134,7 @@ func TestANewSlotIsNoProofOfAFirstStart(t *testing.T) {
 }
 
 func TestRowsStayWhenTransactionIDsAreUsedAgain(t *testing.T) {
+	testkit.Heavy(t)
 	t.Parallel()
 	s := env.New(t, env.Options{})
 	s.PG.Backup(t)
@@ -152,6 +155,7 @@ func TestRowsStayWhenTransactionIDsAreUsedAgain(t *testing.T) {
 }
 
 func TestUnprovenRowsWithAMessageAreProven(t *testing.T) {
+	testkit.Heavy(t)
 	t.Parallel()
 	for _, lacking := range []int{3, 2500} { // listed, and described by a bound
 		t.Run(fmt.Sprint(lacking), func(t *testing.T) {

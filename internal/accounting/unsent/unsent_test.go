@@ -90,6 +90,7 @@ func run(t *testing.T, s *env.System, args ...string) string {
 }
 
 func TestRequeuedRowsAreCountedUntilTheyArePublished(t *testing.T) {
+	testkit.Heavy(t)
 	t.Parallel()
 	s := env.New(t, env.Options{Config: mapped, Setup: takenOver("serial", 3000)})
 	bridge := s.Start(t)
@@ -115,6 +116,7 @@ func TestRequeuedRowsAreCountedUntilTheyArePublished(t *testing.T) {
 }
 
 func TestTheAdvisedIndexLetsALargeTableBeCounted(t *testing.T) {
+	testkit.Heavy(t)
 	t.Parallel()
 	plain := large("serial")
 	partitioned := strings.Replace(plain, "now());", `now()) PARTITION BY RANGE (id);
@@ -146,6 +148,7 @@ func TestTheAdvisedIndexLetsALargeTableBeCounted(t *testing.T) {
 }
 
 func TestPollingCountsNewRowsWithAnUnknownStatus(t *testing.T) {
+	testkit.Heavy(t)
 	t.Parallel()
 	for name, setup := range map[string]string{
 		"with an index": large("serial"), "without": large("uuid DEFAULT gen_random_uuid()"),
@@ -170,6 +173,7 @@ func TestPollingCountsNewRowsWithAnUnknownStatus(t *testing.T) {
 }
 
 func TestNoRowOfAnAttachedPartitionIsPassedOver(t *testing.T) {
+	testkit.Heavy(t)
 	t.Parallel()
 	s := env.New(t, env.Options{Setup: `DROP TABLE outbox; CREATE TABLE outbox (id bigserial, aggregate_type text DEFAULT 'order', aggregate_id text DEFAULT '1',
 		event_type text DEFAULT 'made', payload jsonb, created_at timestamptz NOT NULL DEFAULT now()) PARTITION BY RANGE (created_at)`})
@@ -189,6 +193,7 @@ func TestNoRowOfAnAttachedPartitionIsPassedOver(t *testing.T) {
 }
 
 func TestRowsFromBeforeTheBoundaryNeedARecordOrAMessage(t *testing.T) {
+	testkit.Heavy(t)
 	t.Parallel()
 	const old = "INSERT INTO outbox (aggregate_type, aggregate_id, event_type, created_at) SELECT 'order', '1', 'made', now() - interval '9 days' FROM generate_series(1, 3)"
 	for name, c := range map[string]struct{ setup, want string }{
@@ -264,6 +269,7 @@ func TestRowsThatAWiderFilterSelectsAreKept(t *testing.T) {
 }
 
 func TestRowOfATransactionThatWasOpenWhenItsOutboxWasAddedIsCounted(t *testing.T) {
+	testkit.Heavy(t)
 	t.Parallel()
 	s := env.New(t, env.Options{Setup: "CREATE TABLE second (LIKE outbox INCLUDING ALL)"})
 	first := s.Start(t)
@@ -288,6 +294,7 @@ func TestRowOfATransactionThatWasOpenWhenItsOutboxWasAddedIsCounted(t *testing.T
 }
 
 func TestFailedRowOfAnAttachedPartitionIsCountedWhenItIsRequeued(t *testing.T) {
+	testkit.Heavy(t)
 	t.Parallel()
 	s := env.New(t, env.Options{Config: mapped, Setup: takenOver("serial", 3) +
 		"; ALTER TABLE outbox RENAME TO old; CREATE TABLE outbox (LIKE old INCLUDING DEFAULTS) PARTITION BY RANGE (created_at)"})

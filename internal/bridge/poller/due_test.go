@@ -65,6 +65,7 @@ func TestRowThatIsPostponedWhileItIsSentIsFinished(t *testing.T) {
 }
 
 func TestInterruptedBatchIsStoredOnceAlthoughDueTimesChange(t *testing.T) {
+	testkit.Heavy(t)
 	t.Parallel()
 	eachDue(t, func(t *testing.T, e *pollEnv, config string) {
 		testkit.Exec(t, e.URL, mappedRows("a", 1, 9, 1)+dueIn("-1 min", "1, 2, 3, 4")+dueIn("1 day", "5, 6, 7, 8, 9"))
@@ -109,6 +110,7 @@ func TestRowsWithoutADueTimeAreLookedUpOnlyIfTheyMayBeStored(t *testing.T) {
 }
 
 func TestParkedRowsThatArePostponed(t *testing.T) {
+	testkit.Heavy(t)
 	t.Parallel()
 	eachDue(t, func(t *testing.T, e *pollEnv, config string) {
 		testkit.Exec(t, e.URL, mappedRows("a", 1, 1, 2000)+mappedRows("a", 2, 2, 1)+mappedRows("b", 3, 3, 2000)+mappedRows("b", 4, 4, 1))

@@ -147,6 +147,7 @@ func (e *pollEnv) interruptCommit(fault testkit.CommitFault) {
 
 // A promoted standby may lack the last commits, and so the published_at of several batches.
 func TestLostMarksCauseNoDuplicates(t *testing.T) {
+	testkit.Heavy(t)
 	t.Parallel()
 	for name, lose := range map[string]string{
 		"marks":          "UPDATE outbox SET published_at = NULL WHERE event_type >= '3'",

@@ -8,10 +8,12 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
 // The entry of such a row has no key. An entry that waits for a row which no batch reads is never resolved.
 func TestRetryOfARowWithAVeryLongID(t *testing.T) {
+	testkit.Heavy(t)
 	t.Parallel()
 	for _, mapping := range []string{bySequence, byTime, byJSONPath} {
 		for _, c := range []struct {

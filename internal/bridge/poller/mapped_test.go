@@ -99,6 +99,7 @@ func eachMapping(t *testing.T, test func(t *testing.T, e *pollEnv, config func(p
 }
 
 func TestMappedParkedRowBlocksOnlyItsAggregate(t *testing.T) {
+	testkit.Heavy(t)
 	t.Parallel()
 	eachMapping(t, func(t *testing.T, e *pollEnv, config func(string) string) {
 		testkit.Exec(t, e.URL, mappedRows("a", 1, 1, 1)+mappedRows("a", 2, 2, 2000)+mappedRows("a", 3, 600, 1)+mappedRows("b", 1, 2, 1)+

@@ -123,6 +123,7 @@ func TestRowsWithoutAggregateDoNotWaitForEachOther(t *testing.T) {
 
 // The rows of a batch need several times the allowed memory, so they are sent in parts.
 func TestLargeRowsArePublishedInParts(t *testing.T) {
+	testkit.Heavy(t)
 	t.Parallel()
 	e := newParkingEnv(t)
 	e.SetMaxMsgSize(1 << 20)

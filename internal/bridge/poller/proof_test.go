@@ -106,6 +106,7 @@ func TestInterruptedBatchIsRecognizedAfterALimitWasLowered(t *testing.T) {
 
 // The stream is recreated during a batch, which stores its row there, at a lower sequence than its batch record has.
 func TestAcceptedLossKeepsWhatABatchHasStoredSince(t *testing.T) {
+	testkit.Heavy(t)
 	t.Parallel()
 	e := newParkingEnv(t)
 	e.Insert("a", 1, 10)

@@ -26,6 +26,7 @@ func (b *bridge) wantRefused(wantText, hint string) {
 
 // TestUnsuitableTableIsReportedWithAFix breaks an outbox, and repairs it with the SQL of the hint.
 func TestUnsuitableTableIsReportedWithAFix(t *testing.T) {
+	testkit.Heavy(t)
 	t.Parallel()
 	e := newPollEnv(t)
 	role := `"` + e.role.Name + `"`

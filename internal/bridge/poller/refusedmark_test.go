@@ -9,6 +9,7 @@ import (
 )
 
 func TestRefusedMarkIsNamedAndRepeatsNothing(t *testing.T) {
+	testkit.Heavy(t)
 	t.Parallel()
 	const archive = `CREATE TABLE archive (id uuid);
 		CREATE FUNCTION archive() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END';

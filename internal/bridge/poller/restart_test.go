@@ -12,7 +12,7 @@ import (
 
 // The workers share one description, and the records of all outboxes are read together.
 func TestARestartAsksTheSameForEachOutbox(t *testing.T) {
-	testkit.CountsCost(t)
+	testkit.Heavy(t)
 	t.Parallel()
 	const tenants = 12
 	e := newPollEnv(t)

@@ -74,6 +74,7 @@ INSERT INTO notes (id, created_at, aggregate_id, event_type, payload) VALUES (1,
 
 // However a row reaches the stream, its message has the same id, subject, headers and body.
 func TestSameRowsGiveTheSameMessages(t *testing.T) {
+	testkit.Heavy(t)
 	t.Parallel()
 	want := newSameRowsEnv(t, "slot").live()
 	for _, text := range []string{

@@ -136,6 +136,7 @@ func TestAMissingOutboxStopsOnlyItsFirstStartOrTheLastOne(t *testing.T) {
 }
 
 func TestLockedOutboxesCostOneWaitAndNoRestart(t *testing.T) {
+	testkit.Heavy(t)
 	t.Parallel()
 	const locked = 8
 	e := newPollEnv(t)

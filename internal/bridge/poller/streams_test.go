@@ -18,6 +18,7 @@ func noError(t *testing.T, err error) {
 }
 
 func TestLossInTheStreamStopsPollingUntilItIsAccepted(t *testing.T) {
+	testkit.Heavy(t)
 	t.Parallel()
 	purge := func(e *pollEnv, _ string) {
 		s, err := e.JS.Stream(e.t.Context(), "OUTBOX")

@@ -173,6 +173,7 @@ func TestTableWithoutReplicaIdentityIsRefusedAndStaysWritable(t *testing.T) {
 // The slot must get past WAL from before the publication was created, or it would retain WAL indefinitely. Later events have the
 // geometry of their transaction.
 func TestSlotOlderThanTheFeaturesPublicationCanBeRead(t *testing.T) {
+	testkit.Heavy(t)
 	t.Parallel()
 	s := newFeatureEnv(t, partitionedFeatures, walOutbox)
 	testkit.Exec(t, s.url, "DROP PUBLICATION tidegate_features")

@@ -20,6 +20,7 @@ const lossySize = 4000
 // TestALossyLayerIsReadTheCheaperWay draws a layer with a BRIN index. The test counts for itself what the searches for the ids of a batch read, and
 // what one read of the table does. The look-ups must stay near the smaller number.
 func TestALossyLayerIsReadTheCheaperWay(t *testing.T) {
+	testkit.Heavy(t)
 	t.Parallel()
 	for seed := range testkit.Repeats(len(layerShapes), 10*len(layerShapes)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

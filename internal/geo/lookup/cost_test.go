@@ -146,6 +146,7 @@ func TestFeaturesBeyondTheRoomAreNotRead(t *testing.T) {
 
 // TestALayerWithoutAFittingIndexIsReadOnceForABatch takes the index away under a session.
 func TestALayerWithoutAFittingIndexIsReadOnceForABatch(t *testing.T) {
+	testkit.Heavy(t)
 	t.Parallel()
 	const size, each = 3000, 100
 	for name, change := range map[string]string{

@@ -30,6 +30,7 @@ func withRole(t testing.TB, dsn, role string) string {
 }
 
 func TestPermanentErrorEndsTheBatchWithAHint(t *testing.T) {
+	testkit.Heavy(t)
 	tests := []struct {
 		name   string
 		setup  string

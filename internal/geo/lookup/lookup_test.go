@@ -183,6 +183,7 @@ const insertComb = `INSERT INTO features SELECT 1, 1, ST_SetSRID(ST_MakePolygon(
 	FROM (SELECT i, ST_MakePoint(i % 2 * 20 + i * 1e-4, i % 2 * 20) AS tip FROM generate_series(0, 50000) AS i) AS comb`
 
 func TestSlowValidityCheckIsSkipped(t *testing.T) {
+	testkit.Heavy(t)
 	f := newFixture(t, "id int PRIMARY KEY, version int, geom geometry")
 	f.exec(insertComb)
 	f.exec("INSERT INTO features VALUES (2, 1, 'SRID=4326;POINT(13.405 52.525)')")

@@ -131,6 +131,7 @@ func TestDataLossInNATSStopsTheBridgeUntilAccepted(t *testing.T) {
 }
 
 func TestRestoredNATSStopsTheBridgeUntilAccepted(t *testing.T) {
+	testkit.Heavy(t)
 	t.Parallel()
 	for _, running := range []bool{true, false} {
 		t.Run(fmt.Sprintf("running=%v", running), func(t *testing.T) {

@@ -28,6 +28,7 @@ BEGIN
 END $$;`
 
 func TestPartitionsCatchUpAfterAMonthWithoutMaintenance(t *testing.T) {
+	testkit.Heavy(t)
 	t.Parallel()
 	s := newScene(t, env.Options{Migrations: migrations.Options{Partition: migrations.Daily}, Setup: maintainedAMonthAgo})
 	bridge := s.Start(t)

@@ -10,6 +10,7 @@ import (
 )
 
 func TestDryRunSaysThatItsRoleMayNotDelete(t *testing.T) {
+	testkit.Heavy(t)
 	t.Parallel()
 	for _, mode := range []env.Mode{env.Slot, env.Mark} {
 		t.Run(mode.String(), func(t *testing.T) {

@@ -40,6 +40,7 @@ func (d *driftEnv) wantStored(t *testing.T, want uint64) {
 }
 
 func TestDroppedOutboxStopsNoOtherUntilItReturns(t *testing.T) {
+	testkit.Heavy(t)
 	t.Parallel()
 	for name, isDown := range map[string]bool{"while the bridge runs": false, "while it is down": true} {
 		t.Run(name, func(t *testing.T) {

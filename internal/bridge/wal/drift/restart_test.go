@@ -100,6 +100,7 @@ func TestDriftIsRememberedAfterARestartOrTakeover(t *testing.T) {
 
 // A change that ends a running bridge also prevents the next start if it is made while no bridge runs. Harmless changes do not.
 func TestDriftWhileNoBridgeRunsIsFoundAtTheNextStart(t *testing.T) {
+	testkit.Heavy(t)
 	t.Parallel()
 	const second = "outboxes: [{table: public.outbox, kind: event, stream: OUTBOX}, {table: public.more, kind: event, stream: OUTBOX}]"
 	const one = "outboxes: [{table: public.outbox, kind: event, stream: OUTBOX}]"

@@ -11,6 +11,7 @@ import (
 )
 
 func TestBucketFullOfDiscardedRowsIsFreedByForget(t *testing.T) {
+	testkit.Heavy(t)
 	t.Parallel()
 	e := newFullParkingEnv(t, inprocess.Config+"park: {max_bytes: 64KiB}\n", func(*inprocess.Parking) {})
 	e.Insert("z", 0, 10)

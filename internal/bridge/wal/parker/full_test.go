@@ -64,6 +64,7 @@ func (e *fullParkingEnv) waitUntilFull(t *testing.T) {
 }
 
 func TestFullParkingBucketIsReportedAndFreedByDiscard(t *testing.T) {
+	testkit.Heavy(t)
 	t.Parallel()
 	e := newFullParkingEnv(t, inprocess.FeatureConfig+"park: {max_rows: 2}\npublish: {max_in_flight_bytes: 1MiB, max_row: 1MiB}\n", func(*inprocess.Parking) {})
 	testkit.Eventually(t, 20*time.Second, func() bool { return e.relay.Status().Bridge.Role == string(health.RoleActive) }, "it is streaming")

@@ -17,6 +17,7 @@ import (
 
 // A parked row may exist nowhere else: the application may have deleted it, and the slot does not send it again.
 func TestLostParkedRowsStopTheBridge(t *testing.T) {
+	testkit.Heavy(t)
 	t.Parallel()
 	firstRowKey := func(ctx context.Context, kv jetstream.KeyValue) string {
 		keys, err := kv.Keys(ctx)
@@ -79,6 +80,7 @@ func TestLostParkedRowsStopTheBridge(t *testing.T) {
 
 // The promoted standby does not have the transaction of the parked row, so for this database the event never happened.
 func TestParkedRowMissingAfterFailoverIsNotPublished(t *testing.T) {
+	testkit.Heavy(t)
 	t.Parallel()
 	pg := testkit.Postgres(t)
 	e := inprocess.NewParking(t, pg)

@@ -54,6 +54,7 @@ CREATE TRIGGER mark BEFORE INSERT OR UPDATE ON piers FOR EACH ROW EXECUTE FUNCTI
 var secrets = []string{"SECRET", "77.7777", "598638D6C5715340"}
 
 func TestFilteredTablesShowOnlyTheirRows(t *testing.T) {
+	testkit.Heavy(t)
 	t.Parallel()
 	for seed := range 4 * len(filterKinds) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
@@ -156,6 +157,7 @@ func wantNoSecret(t *testing.T, e *parkedChanges, everything *nats.Subscription)
 }
 
 func TestChangeWithoutItsFilterValueLeadsToACopy(t *testing.T) {
+	testkit.Heavy(t)
 	t.Parallel()
 	e := newParkedChanges(t, `CREATE TABLE piers (id int PRIMARY KEY, name text, f text); ALTER TABLE piers REPLICA IDENTITY FULL;
 		INSERT INTO piers VALUES (1, 'a', 'in'), (2, 'b', 'in'), (3, 'c', 'also')`, "columns: [name], only: {f: [in, also]}")

@@ -50,6 +50,7 @@ func TestReplayedRowsDoNotOvertakeAParkedOne(t *testing.T) {
 
 // A failed row ends the release that it is part of, but not the next one, which begins at once.
 func TestFailedRetryDoesNotStarveTheNextRelease(t *testing.T) {
+	testkit.Heavy(t)
 	t.Parallel()
 	e := newFullParkingEnv(t, inprocess.Config+"publish: {max_row: 1MiB}\n", func(*inprocess.Parking) {})
 	testkit.Eventually(t, 20*time.Second, func() bool { return inprocess.Slots(t, e.URL, "active AND confirmed_flush_lsn IS NOT NULL") == 1 }, "it is streaming")

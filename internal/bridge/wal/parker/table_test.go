@@ -17,6 +17,7 @@ var renamedColumnConfig = strings.Replace(inprocess.FeatureConfig, "table: publi
 
 // A column was renamed, so no row of the outbox can be read until the configuration is changed. Then all rows are published in order.
 func TestUnreadableTableIsParkedWithoutStoppingOtherTables(t *testing.T) {
+	testkit.Heavy(t)
 	t.Parallel()
 	e := newFullParkingEnv(t, inprocess.FeatureConfig+"publish: {max_row: 1MiB}\n", func(*inprocess.Parking) {})
 	insert := func(aggregate string, n, size int) {
@@ -65,6 +66,7 @@ func TestUnreadableTableIsParkedWithoutStoppingOtherTables(t *testing.T) {
 
 // The row is larger than max_payload, and it is deleted from its table before it is retried.
 func TestRowLargerThanAMessageIsParkedWhole(t *testing.T) {
+	testkit.Heavy(t)
 	t.Parallel()
 	e := inprocess.NewParking(t, testkit.SharedPostgres(t))
 	e.SetMaxMsgSize(-1)

@@ -124,7 +124,7 @@ func (s *tenants) awaitMessages(want uint64) {
 }
 
 func TestAStartAsksOnceForAllOutboxes(t *testing.T) {
-	testkit.CountsCost(t)
+	testkit.Heavy(t)
 	t.Parallel()
 	const few, many = 2, 12
 	measure := func(outboxes int) (restart, beside startCost) {
@@ -156,7 +156,7 @@ func TestAStartAsksOnceForAllOutboxes(t *testing.T) {
 }
 
 func TestAFirstCopyNeedsFewRoundTripsForEachOutbox(t *testing.T) {
-	testkit.CountsCost(t)
+	testkit.Heavy(t)
 	t.Parallel()
 	const few, many, mostForEach = 2, 32, 13 // 11, and what the watchers ask meanwhile
 	measure := func(outboxes int) (roundTrips int64) {

@@ -15,6 +15,7 @@ const numberedColumns = `(id int PRIMARY KEY, aggregate_type text DEFAULT 'order
 	payload jsonb, created_at timestamptz DEFAULT now())`
 
 func TestOlderRowsOfATableThatIsRewrittenAfterTheSnapshotArePublished(t *testing.T) {
+	testkit.Heavy(t)
 	for name, replays := range map[string]bool{"first start": false, "replay": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -12,6 +12,7 @@ import (
 )
 
 func TestRowsThatAreTruncatedBeforeTheirCopyAreReported(t *testing.T) {
+	testkit.Heavy(t)
 	const want = "2 rows of public.second were deleted before they were published (ids 1, 2)"
 	for name, change := range map[string]string{
 		"emptied":           "TRUNCATE part",
