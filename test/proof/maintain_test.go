@@ -298,7 +298,6 @@ func TestADerivedBoundaryProvesNoMoreThanTheOldRecords(t *testing.T) {
 }
 
 func TestMaintainKeepsRowsThatAreTooManyToLookFor(t *testing.T) {
-	testkit.Heavy(t)
 	t.Parallel()
 	s := newScene(t, withSlot, plainTable+"DROP INDEX outbox_seq_idx; ALTER TABLE outbox SET (autovacuum_enabled = off)")
 	s.runBridge()

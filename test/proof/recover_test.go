@@ -345,7 +345,6 @@ func TestRecoverHasTablesCopiedIfRowsAreMissingWithoutACause(t *testing.T) {
 }
 
 func TestAStoppedBridgeHidesNoLossOfATable(t *testing.T) {
-	testkit.Heavy(t)
 	t.Parallel()
 	s := newScene(t, withSlot, plainTable+"CREATE TABLE piers (id int PRIMARY KEY);"+insertSQL("first", young))
 	s.tables = "{table: public.piers, stream: OUTBOX, columns: [], geometry: none}"

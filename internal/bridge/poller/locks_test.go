@@ -86,7 +86,6 @@ func (e *pollEnv) startBehind(config string, w *tripwire) *bridge {
 // An instance loses its locks while its link to NATS is silent. Another one publishes the rows, and the duplicate window passes
 // before the link delivers again.
 func TestBatchThatHasLostItsLocksStoresNothing(t *testing.T) {
-	testkit.Heavy(t)
 	t.Parallel()
 	for name, c := range map[string]struct {
 		at             string

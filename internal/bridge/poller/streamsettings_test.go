@@ -32,7 +32,6 @@ func withOwnStream(t *testing.T, c jetstream.StreamConfig, test func(e *pollEnv,
 }
 
 func TestRowsWaitForAConsumerOfAnInterestStream(t *testing.T) {
-	testkit.Heavy(t)
 	withOwnStream(t, jetstream.StreamConfig{Retention: jetstream.InterestPolicy}, func(e *pollEnv, s jetstream.Stream, start func() *bridge) {
 		t, b := e.t, start()
 		consume := func(kind string) {

@@ -123,7 +123,6 @@ func TestIdleOutboxesShareTheirRoundTrips(t *testing.T) {
 }
 
 func TestOutboxesThatTravelTogetherFailAlone(t *testing.T) {
-	testkit.Heavy(t)
 	t.Parallel()
 	for name, fault := range map[string]string{
 		"locked":                 "BEGIN; LOCK t1",

@@ -91,7 +91,6 @@ func (c *clocks) beginReplay() *records.OpenGap {
 }
 
 func TestAnAcceptAndAReplayAreOrderedWhateverTheClocksSay(t *testing.T) {
-	testkit.Heavy(t)
 	t.Parallel()
 	c := newClocks(t)
 	for _, shift := range []string{"-1h", "1h"} {

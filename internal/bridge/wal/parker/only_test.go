@@ -157,7 +157,6 @@ func wantNoSecret(t *testing.T, e *parkedChanges, everything *nats.Subscription)
 }
 
 func TestChangeWithoutItsFilterValueLeadsToACopy(t *testing.T) {
-	testkit.Heavy(t)
 	t.Parallel()
 	e := newParkedChanges(t, `CREATE TABLE piers (id int PRIMARY KEY, name text, f text); ALTER TABLE piers REPLICA IDENTITY FULL;
 		INSERT INTO piers VALUES (1, 'a', 'in'), (2, 'b', 'in'), (3, 'c', 'also')`, "columns: [name], only: {f: [in, also]}")
