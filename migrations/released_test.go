@@ -176,7 +176,7 @@ func TestUpgradeBehindALongTransactionLetsTheApplicationWrite(t *testing.T) {
 }
 
 func TestReleasedTablesAndTriggersKeepWorking(t *testing.T) {
-	for _, format := range []string{"format2", "format3", "release040", "release050"} {
+	for _, format := range []string{"format2", "format3", "release040", "release050", "release0130"} {
 		t.Run(format, func(t *testing.T) { checkTablesAndTriggers(t, format) })
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/sandbox/audit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -128,10 +129,13 @@ func (s *system) checkCheckpoint() {
 	if err != nil || cp == nil {
 		s.Fatalf("the checkpoint is not read: %v", err)
 	}
+	catalog, err := history.CatalogOf(cp)
+	must(s, err)
 	text, err := json.Marshal(map[string]any{
 		"source": cp.Source, "identity": cp.Identity, "w": cp.Position.String(), "committed_at": cp.CommittedAt,
 		"confirmable": cp.Confirmable.String(), "streams": cp.Streams, "subjects": cp.Subjects, "initial_from": cp.InitialFrom,
-		"fingerprints": cp.Fingerprints, "parked": cp.Parked, "catalog": cp.Catalog, "written_at": cp.WrittenAt,
+		"fingerprints": cp.Fingerprints, "parked": cp.Parked, "catalog": catalog, "written_at": cp.WrittenAt,
+		"committed_by": cp.CommittedBy, "horizon": cp.Horizon, "server": cp.Server, "passed": cp.Passed,
 	})
 	must(s, err)
 	must(s, json.Unmarshal(text, &read))

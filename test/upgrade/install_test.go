@@ -77,6 +77,7 @@ var (
 	release090  = ofFormat3("43481b42")
 	release0110 = ofFormat3("0fa3493b")
 	release0120 = ofFormat3("458fa613")
+	release0130 = ofFormat3("656eb568")
 )
 
 // since returns a release and all later ones.
