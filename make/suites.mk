@@ -66,7 +66,7 @@ test-release: servers ## install, upgrade and remove the Debian package of dist/
 	go test -count=1 -timeout 10m -v -tags release -run TestPackage $(FLAGS) ./deploy
 
 # The released commits, oldest first. A new release is added here, and the tests read this line. The first has no inbox, and so no consumer.
-RELEASES := 1e0e163 dedcfe5 8e3129e8 70b98081 2b9f8d18 5b5eae35 0c85c664 9bf97ec7 a3de8b98 43481b42 ca2df8c3 0fa3493b 458fa613
+RELEASES := 1e0e163 dedcfe5 8e3129e8 70b98081 2b9f8d18 5b5eae35 0c85c664 9bf97ec7 a3de8b98 43481b42 ca2df8c3 0fa3493b 458fa613 656eb568
 releases_from = $(wordlist $(1),$(words $(RELEASES)),$(RELEASES))
 # http is the example that preceded tidegate deliver. The command continues its consumers.
 RELEASED := $(RELEASES:%=bin/released/%/tidegate) $(patsubst %,bin/released/%/consumer,$(call releases_from,2)) bin/released/9bf97ec7/http

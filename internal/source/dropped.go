@@ -36,7 +36,7 @@ func (s *Source) ReadCatalog(ctx context.Context, sql *pgx.Conn, known *slot.Cat
 	}
 
 	dropped := now.Dropped()
-	for _, o := range s.Outboxes { // known lacks the features of an outbox that was listed again, or that the last release has published
+	for _, o := range s.Outboxes { // known lacks the features of an outbox that was listed again, or that 0.12.0 or earlier has published
 		if o.Features == nil || !dropped.Has(o.Table.Name) {
 			continue
 		}
