@@ -31,19 +31,8 @@ func TestTheStepFollowsTheCauseAndNotTheText(t *testing.T) {
 	}
 }
 
-// The literals are what the last release serves at /status. It sends no cause.
-func TestProblemsOfAReleasedBridgeGetTheGeneralStep(t *testing.T) {
-	for _, p := range []health.Problem{
-		{What: "lookup", Why: "commit of xid 731 waits for a synchronous standby"},
-		{What: "lookup", Why: "geometry look-up: lock timeout: public.features is locked by pid 7"},
-		{What: "session", Why: "write key poll.app.x.0 of bucket tidegate_parked: context deadline exceeded"},
-		{What: "publish", Why: "the stream does not accept messages: stream_full in OUTBOX"},
-	} {
-		got, general := problem(p), problem(health.Problem{What: p.What})
-		if got.Next() == "" || got.Next() != general.Next() || got.Why != p.Why || got.Level != slotmonitor.Critical {
-			t.Errorf("%+v: got %+v", p, got)
-		}
-	}
+// The literal is what the last release serves at /status.
+func TestAdviceForAGapIsCutOff(t *testing.T) {
 	gap := health.Problem{What: "gap", Why: "rows; tidegate recover counts them, and with --yes publishes them and closes the gap"}
 	if got := restriction(gap).Why; got != "rows" {
 		t.Errorf("the advice for a gap is not cut off: %q", got)

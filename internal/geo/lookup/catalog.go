@@ -8,7 +8,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgcompare"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
-	"github.com/tidegate-cdc/tidegate/internal/text/pinned"
 )
 
 // ErrNoPostGIS is wrapped by the error of a look-up in a database without that extension.
@@ -119,7 +118,7 @@ func (s *session) lockHolder(ctx context.Context) string {
 }
 
 func invisible(xid uint32) string {
-	return fmt.Sprintf(pinned.CommitWaits+" %d is not visible yet", xid)
+	return fmt.Sprintf("commit of xid %d is not visible yet", xid)
 }
 
 // whyInvisible returns why other sessions cannot see a commit yet, as far as is known. Without pg_monitor, a role reads null
@@ -132,7 +131,7 @@ func (s *session) whyInvisible(ctx context.Context, xid uint32) string {
 	case err != nil:
 		return cause
 	case wait == "SyncRep":
-		return fmt.Sprintf(pinned.CommitWaits+" %d waits for a synchronous standby", xid)
+		return fmt.Sprintf("commit of xid %d waits for a synchronous standby", xid)
 	case wait != "":
 		return cause + ": it waits for " + wait
 	}

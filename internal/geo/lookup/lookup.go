@@ -28,7 +28,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/buffers"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
-	"github.com/tidegate-cdc/tidegate/internal/text/pinned"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -354,7 +353,7 @@ func (l *Lookup) fillWithRetries(ctx context.Context, rows []*Row, room int) err
 				wait.Why = "geometry look-up: PostGIS has not answered in time"
 			}
 			if pgerr.Is(err, pgerr.LockNotAvailable) {
-				wait = Wait{pinned.LookupLocked + l.session.lockHolder(ctx), health.CausePostgresLock}
+				wait = Wait{"geometry look-up: lock timeout" + l.session.lockHolder(ctx), health.CausePostgresLock}
 			}
 			l.disconnect()
 			l.failure = &waitError{wait.Why, err}

@@ -40,7 +40,7 @@ type Problem struct {
 	What  string    `json:"what"`
 	Why   string    `json:"why"`
 	Since time.Time `json:"since"`
-	// Cause is Why as a code, by which readers decide. It is empty if the cause has no name, and from a bridge of an earlier release.
+	// Cause is Why as a code, by which readers decide. It is empty if the cause has no name.
 	Cause string `json:"cause,omitempty"`
 }
 

@@ -25,15 +25,6 @@ const TableAddedWhen = "it is added when "
 // slotlock.HeldError writes it too, and cannot import this package.
 const Walsender = "pid "
 
-// Only the last release looks for these words in the text of a problem, and for publish.ReasonStreamFull and
-// publish.ParkedBucket. This program reads the problem's cause.
-const (
-	// CommitWaits begins the problem of a look-up that waits until a commit is visible.
-	CommitWaits = "commit of xid"
-	// LookupLocked begins the problem of a look-up that waits for a lock.
-	LookupLocked = "geometry look-up: lock timeout"
-)
-
 // The text of a problem is served at /status and /readyz. status, doctor, the console and the monitor shorten it.
 const (
 	// OpenSQL and OpenReplication begin the error of a connection to PostgreSQL.

@@ -21,8 +21,6 @@ func TestWordsAreThoseOfTheReleases(t *testing.T) {
 		{pinned.InboxReader, "tidegate inbox "},
 		{pinned.Walsender, "pid "},
 		{(&slotlock.HeldError{PID: 7, Client: "app"}).Holder(), "pid 7 (app)"},
-		{pinned.CommitWaits, "commit of xid"},
-		{pinned.LookupLocked, "geometry look-up: lock timeout"},
 		{pinned.OpenSQL, "open SQL connection: "},
 		{pinned.OpenReplication, "open replication connection: "},
 		{pinned.RefusedByPostgres, "check PostgreSQL: "},

@@ -11,7 +11,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 	"github.com/tidegate-cdc/tidegate/internal/geo/lookup"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
-	"github.com/tidegate-cdc/tidegate/internal/text/pinned"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
@@ -110,7 +109,7 @@ func (v *visibility) explain(xid uint32, err error) {
 	if time.Since(v.since) < reportWaitAfter {
 		return
 	}
-	wait := lookup.Wait{Why: fmt.Sprintf(pinned.CommitWaits+" %d waits for a synchronous standby", xid), Cause: health.CauseCommitWaits}
+	wait := lookup.Wait{Why: fmt.Sprintf("commit of xid %d waits for a synchronous standby", xid), Cause: health.CauseCommitWaits}
 	hint := "start the standby, or remove it from synchronous_standby_names"
 	if err != nil {
 		wait = lookup.Wait{Why: "synchronous_standby_names is set, so events wait until their commits are known to be visible: " + err.Error()}
