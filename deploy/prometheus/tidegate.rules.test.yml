@@ -779,26 +779,6 @@ tests:
         alertname: TidegateProblem
         exp_alerts: []
 
-  - name: rows are skipped after a restore
-    interval: 1m
-    input_series:
-      - series: 'tidegate_restriction{instance="a",job="tidegate",name="restore"}'
-        values: '_x5 1x30'
-    alert_rule_test:
-      - eval_time: 4m
-        alertname: TidegateRowsSkipped
-        exp_alerts: []
-      - eval_time: 5m
-        alertname: TidegateRowsSkipped
-        exp_alerts:
-          - exp_labels: {job: tidegate, severity: critical}
-            exp_annotations:
-              summary: 'New rows of tidegate are skipped: PostgreSQL was probably restored'
-              runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegaterowsskipped
-      - eval_time: 30m
-        alertname: TidegateRestricted
-        exp_alerts: []
-
   - name: a transaction updates the row that it has inserted
     interval: 1m
     input_series:

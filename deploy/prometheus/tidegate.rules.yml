@@ -540,7 +540,7 @@ groups:
       # The restrictions that are left out have alerts of their own.
       - alert: TidegateRestricted
         expr: |
-          max by (namespace, job, name) (tidegate_restriction{name!~"parked|tables|restore|stale"}) == 1
+          max by (namespace, job, name) (tidegate_restriction{name!~"parked|tables|stale"}) == 1
             unless (max by (namespace, job, name) (tidegate_restriction{name="active"}) and on (namespace, job) tidegate:stop_explained:group)
         for: 15m
         labels: {severity: warning}
@@ -630,13 +630,6 @@ groups:
             Events of {{ $labels.job }} lack an update that the inserting transaction has made; tidegate status names the row.
             Write each row once, or switch to polling
           runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegatestaleevents
-
-      - alert: TidegateRowsSkipped
-        expr: max by (namespace, job) (tidegate_restriction{name="restore"}) == 1
-        labels: {severity: critical}
-        annotations:
-          summary: 'New rows of {{ $labels.job }} are skipped: PostgreSQL was probably restored'
-          runbook_url: https://github.com/tidegate-cdc/tidegate/blob/main/docs/alerts.md#tidegaterowsskipped
 
       # The time also stands still for an idle outbox, so either its rows must be left out, or it must have a reason while events flow.
       # The reasons that are left out are a choice, or describe earlier rows.

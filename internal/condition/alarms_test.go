@@ -136,7 +136,6 @@ func TestWhenATroubleIsCritical(t *testing.T) {
 			"a lock":                 func(f *Facts) { f.PostgresErr = &pgconn.PgError{Code: pgerr.LockNotAvailable} },
 			"a monitor on a standby": func(f *Facts) { f.Server = &slotmonitor.Server{Standby: true} },
 			"a gap":                  func(f *Facts) { f.Bridge.Degraded = named(health.ProblemGap) },
-			"a restore":              func(f *Facts) { f.Bridge.Degraded = named(health.ProblemRollback) },
 			"undecodable WAL":        func(f *Facts) { f.Undecodable = "it is damaged" },
 			"an unreadable stream":   func(f *Facts) { f.StreamErrs = []error{failure} },
 			"a bridge without NATS":  func(f *Facts) { f.Bridge.NATSDown = "EOF" },

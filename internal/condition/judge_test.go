@@ -97,7 +97,6 @@ func TestWhatIsWrongAndHowUrgentItIs(t *testing.T) {
 		{"a slot that cannot be decoded is critical", Facts{Bridge: ready, Undecodable: "damaged"}, findings{SlotUndecodable: critical}},
 		{"both servers can be down", Facts{Bridge: ready, NATSErr: refused, PostgresErr: refused}, findings{NATSDown: critical, PostgresDown: warn}},
 		{"a standby sees a standstill", Facts{Bridge: restricted(health.ProblemActive)}, findings{RowsWait: critical}},
-		{"a restore opens a gap", Facts{Bridge: restricted(health.ProblemRollback)}, findings{GapOpen: warn}},
 		{"parked rows without a number warn", Facts{Bridge: restricted(health.ProblemParked)}, findings{Restriction: warn}},
 		{"a postponed copy warns", Facts{Bridge: ready, Tables: []changes.Status{{State: changes.Postponed}}}, findings{Table: warn}},
 	} {

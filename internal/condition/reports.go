@@ -41,7 +41,6 @@ var reports = map[string]report{
 
 	health.ProblemParked:     {title: "Rows are parked", command: "tidegate parked"},
 	health.ProblemContested:  {title: "Another environment has tried to publish this source", hint: stopRival},
-	health.ProblemRollback:   {title: "Events may be missing since PostgreSQL was restored", kind: GapOpen, command: incident.Command},
 	health.ProblemMapping:    {title: "An outbox is not published as configured", kind: RowsWait},
 	health.ProblemKey:        {title: "An outbox cannot be verified or repaired, because its table does not fit the configuration", hint: asShown, needsWhy: true},
 	health.ProblemLock:       {title: "An outbox is locked, so its rows wait", kind: RowsWait, hint: pgsession.UnlockAdvice},

@@ -87,7 +87,7 @@ var All = []Condition{
 	// Stored state
 	{Kind: CaptureFails, Part: Postgres, Severity: Warning, Rules: "Restricted", find: (*Facts).stored},
 	{
-		Kind: GapOpen, Part: NATS, Severity: Critical, Rules: "Restricted RowsSkipped", explains: true, seen: byActiveBridge,
+		Kind: GapOpen, Part: NATS, Severity: Critical, Rules: "Restricted", explains: true, seen: byActiveBridge,
 		Differs: "consumers lack events, but one released rule covers a gap and lesser restrictions",
 	},
 

@@ -25,7 +25,6 @@ const (
 	ProblemUnsent     = "unsent"
 	ProblemParked     = "parked"
 	ProblemContested  = "contested"
-	ProblemRollback   = "restore" // only a bridge of 0.12.0 reports it
 	ProblemMapping    = "mapping"
 	ProblemKey        = "key" // a table does not fit a key of its outbox that a slot does not need
 	ProblemLock       = "lock"
