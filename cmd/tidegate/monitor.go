@@ -113,7 +113,7 @@ func takeForecasts(reports []slotmonitor.Report, bridge *bridgestatus.Status) {
 func monitorOnce(cmd *cobra.Command, out *screen.Screen, cfg *config.Config, o slotmonitor.Options, asJSON bool) error {
 	var bridge *bridgestatus.Status
 	o.Bridge = func(ctx context.Context) *slotmonitor.Bridge {
-		bridge, _ = status.Ask(ctx, cfg, cfg.HTTP.Listen) // The bridge is optional.
+		bridge, _ = bridgestatus.AskConfigured(ctx, cfg, cfg.HTTP.Listen) // The bridge is optional.
 		if bridge == nil {
 			return nil
 		}

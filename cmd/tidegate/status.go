@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tidegate-cdc/tidegate/internal/bridgestatus"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/operate/status"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
@@ -63,7 +64,7 @@ func newStatusCmd(s *settings) *cobra.Command {
 
 // showReady prints the role and the problems of the bridge, and returns an error unless it is ready.
 func showReady(ctx context.Context, out *screen.Screen, cfg *config.Config, listen string) error {
-	st, err := status.Ask(ctx, cfg, listen)
+	st, err := bridgestatus.AskConfigured(ctx, cfg, listen)
 	if err != nil {
 		return &exitcode.Error{Code: exitcode.Found, Err: err}
 	}

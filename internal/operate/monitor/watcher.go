@@ -7,7 +7,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/polled"
 	"github.com/tidegate-cdc/tidegate/internal/bridgestatus"
 	"github.com/tidegate-cdc/tidegate/internal/config"
-	"github.com/tidegate-cdc/tidegate/internal/operate/status"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
 	"github.com/tidegate-cdc/tidegate/internal/process/alert"
 	"github.com/tidegate-cdc/tidegate/internal/process/login"
@@ -85,7 +84,7 @@ func (w *watcher) watch(ctx context.Context) error {
 
 // ask returns the status of the bridge, or nil if none of this source answers.
 func (w *watcher) ask(ctx context.Context) *bridgestatus.Status {
-	answer, err := status.Ask(ctx, w.config, w.config.HTTP.Listen)
+	answer, err := bridgestatus.AskConfigured(ctx, w.config, w.config.HTTP.Listen)
 	if err != nil && !w.asked {
 		w.options.Log.Info("no bridge answers: until one does, NATS, parked rows and consumers are not watched",
 			"error", err, "hint", "if the bridge runs elsewhere, give its address with --listen HOST:9464")

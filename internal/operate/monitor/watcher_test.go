@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridgestatus"
-	"github.com/tidegate-cdc/tidegate/internal/operate/status"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
@@ -24,7 +23,7 @@ func TestAMonitorCountsTheBacklogOfABridgeThatHasDied(t *testing.T) {
 	cfg := inprocess.Load(t, s.Config, nil)
 	cfg.HTTP.Listen = strings.TrimPrefix(bridge.URL(""), "http://")
 	testkit.Eventually(t, time.Minute, func() bool {
-		answer, err := status.Ask(t.Context(), cfg, cfg.HTTP.Listen)
+		answer, err := bridgestatus.AskConfigured(t.Context(), cfg, cfg.HTTP.Listen)
 		return err == nil && answer.Backlog != nil
 	}, "the bridge reports its backlog")
 

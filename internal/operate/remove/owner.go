@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
+	"github.com/tidegate-cdc/tidegate/internal/bridgestatus"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
-	"github.com/tidegate-cdc/tidegate/internal/operate/status"
 	"github.com/tidegate-cdc/tidegate/internal/retry"
 	"github.com/tidegate-cdc/tidegate/internal/state/owner"
 )
@@ -89,7 +89,7 @@ func (r *Removal) refuseRunning(ctx context.Context) error {
 	if r.ownsSlot() && r.server.Slot.ActivePID != 0 {
 		return r.running("process %d of PostgreSQL reads its slot %s", r.server.Slot.ActivePID, r.source.Slot.Slot)
 	}
-	if _, err := status.Ask(ctx, r.source.Config, r.source.Config.HTTP.Listen); err == nil {
+	if _, err := bridgestatus.AskConfigured(ctx, r.source.Config, r.source.Config.HTTP.Listen); err == nil {
 		return r.running("it answers at %s", r.source.Config.HTTP.Listen)
 	}
 	if r.source.Polls() {

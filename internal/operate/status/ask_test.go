@@ -19,7 +19,7 @@ func TestBridgeOfAnotherSourceIsToldFromNone(t *testing.T) {
 	}))
 	defer server.Close()
 	var s Summary
-	_, err := Ask(t.Context(), &config.Config{}, server.URL)
+	_, err := bridgestatus.AskConfigured(t.Context(), &config.Config{}, server.URL)
 	if s.setUnanswered(err); !s.Facts.OtherBridge {
 		t.Errorf("another bridge: %+v", s.Facts)
 	}
@@ -36,7 +36,7 @@ func TestMonitorIsNotTakenForABridge(t *testing.T) {
 	cfg := &config.Config{}
 	cfg.Source.Name = "app"
 
-	if _, err := Ask(t.Context(), cfg, server.URL); err == nil || !strings.Contains(err.Error(), "is no bridge") {
+	if _, err := bridgestatus.AskConfigured(t.Context(), cfg, server.URL); err == nil || !strings.Contains(err.Error(), "is no bridge") {
 		t.Errorf("got %v", err)
 	}
 }

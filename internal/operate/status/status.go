@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"slices"
 	"strings"
@@ -78,7 +77,7 @@ func readBridge(ctx context.Context, cfg *config.Config, listen string) (s Summa
 	s.Facts.Config = cfg
 	s.addObstacles(ctx, cfg) // first, so that no later read waits for each of Facts.Locks again
 
-	answer, err := Ask(ctx, cfg, listen)
+	answer, err := bridgestatus.AskConfigured(ctx, cfg, listen)
 	if err != nil {
 		s.setUnanswered(err)
 	} else if lacksProgress := s.complete(ctx, cfg, answer); !lacksProgress {
@@ -134,41 +133,10 @@ func sessionFails(b *slotmonitor.Bridge) bool {
 	return slices.ContainsFunc(b.Problems, func(p health.Problem) bool { return p.What == health.ProblemSession })
 }
 
-// Ask returns what the bridge at an address reports. If it is not the configured bridge, Ask returns an error.
-func Ask(ctx context.Context, cfg *config.Config, listen string) (*bridgestatus.Status, error) {
-	st, err := bridgestatus.Ask(ctx, listen)
-	if err != nil {
-		return nil, err
-	}
-
-	b := st.Bridge
-	bothPoll := cfg.Polls() && b.Slot == ""
-	sameSlot := b.Slot == cfg.Slot.Name
-	if b.Source == cfg.Source.Name && (sameSlot || bothPoll) {
-		return st, nil
-	}
-
-	if b.Source == "" {
-		return nil, otherBridgeError("the process at " + listen + " is no bridge: give the address in http.listen of tidegate run. To check a monitor, request its /readyz")
-	}
-	text := fmt.Sprintf("%s serves the bridge of source %s", listen, b.Source)
-	if b.Slot == "" {
-		text += ", which polls"
-	} else if !cfg.Polls() {
-		text += ", slot " + b.Slot
-	}
-	return nil, otherBridgeError(text)
-}
-
-// otherBridgeError says which bridge has answered instead of the configured one.
-type otherBridgeError string
-
-func (e otherBridgeError) Error() string { return string(e) }
-
-// setUnanswered records the error of Ask.
+// setUnanswered records the error of bridgestatus.AskConfigured.
 func (s *Summary) setUnanswered(err error) {
 	s.Facts.BridgeUnknown = err.Error()
-	_, s.Facts.OtherBridge = errors.AsType[otherBridgeError](err)
+	_, s.Facts.OtherBridge = errors.AsType[bridgestatus.OtherBridgeError](err)
 }
 
 // Polled is the state of a bridge and of the tables that it polls.

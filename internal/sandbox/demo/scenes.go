@@ -8,8 +8,8 @@ import (
 	"syscall"
 
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/bridgestatus"
 	"github.com/tidegate-cdc/tidegate/internal/geometry"
-	"github.com/tidegate-cdc/tidegate/internal/operate/status"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/sandbox/pgcluster"
@@ -109,7 +109,7 @@ func (s *story) stopNATS(ctx context.Context) error {
 }
 
 func (s *story) reportsOutage(ctx context.Context) bool {
-	report, err := status.Ask(ctx, s.cfg, s.cfg.HTTP.Listen)
+	report, err := bridgestatus.AskConfigured(ctx, s.cfg, s.cfg.HTTP.Listen)
 	return err == nil && slices.ContainsFunc(report.Bridge.Problems, func(p health.Problem) bool { return p.What == health.ProblemNATS })
 }
 
