@@ -11,8 +11,12 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// CauseNATSPermission is the Cause of a subject or a login that NATS refuses.
-const CauseNATSPermission = "nats_permission"
+// Values of Cause that other packages decide by.
+const (
+	CauseNATSPermission     = "nats_permission" // NATS refuses a subject or a login
+	CausePostgresPermission = "postgres_permission"
+	CauseDamagedRecord      = "damaged_record"
+)
 
 // Cause returns the name of an error's cause, as the label of tidegate_problem_cause. It returns "" if the cause has no name.
 func Cause(err error) string {
@@ -23,7 +27,7 @@ func Cause(err error) string {
 	case errors.Is(err, nats.ErrPermissionViolation), reason == publish.ReasonPermission:
 		return CauseNATSPermission
 	case isDenied(err):
-		return "postgres_permission"
+		return CausePostgresPermission
 	case pgsession.IsStandby(err):
 		return "postgres_standby"
 	case pgsession.IsLockTimeout(err):
@@ -31,7 +35,7 @@ func Cause(err error) string {
 	case errors.Is(err, ErrHeldUp):
 		return "postgres_slow"
 	case kvrecord.Damage(err) != nil:
-		return "damaged_record"
+		return CauseDamagedRecord
 	case IsNotCovered(err):
 		return publish.ReasonNotCovered
 	case side == SideNATS && reason != publish.ReasonUnexpected:
