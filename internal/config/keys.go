@@ -266,7 +266,7 @@ func Keys() []Key {
 			"Give the uptime checker about three minutes of grace."},
 
 		{Path: "http.listen", Default: "127.0.0.1:9464", Flag: "listen", Doc: "Address of `/metrics`, `/livez`, `/readyz` and `/status`. `tidegate monitor` has its own: `--monitor-listen`."},
-		{Path: "http.ready_grace", Default: "30s", Doc: "How long a problem may last before `/readyz` fails."},
+		{Path: "http.ready_grace", Default: "30s", Doc: "How long a problem may last before `/readyz` fails. `recover`, `verify` and `replay` wait as long for a bridge that cannot go on without an operator."},
 
 		{Path: "log.level", Default: "info", Values: []string{"debug", "info", "warn", "error"}, Flag: "log-level", Doc: "The lowest level that is logged."},
 		{Path: "log.format", Default: "auto", Values: []string{"auto", "text", "json"}, Flag: "log-format", Doc: "`text` or `json`; `auto` is text on a terminal."},

@@ -98,7 +98,7 @@ func (r *Relay) RunOnce(ctx context.Context) error {
 }
 
 // Replay runs a relay with SetReplay, for the configuration of src, until the replay has ended. lock is the start lock if the caller holds
-// it, and otherwise slotlock.None. It ends with the first attempt.
+// it, and otherwise slotlock.None. It ends with the first attempt. Replay fails if the relay cannot go on: see package standstill.
 func Replay(ctx context.Context, src *source.Source, o *oldrows.ReplayOptions, lock *slotlock.Lock) error {
 	r, err := New(src.Config, src.Log)
 	if err != nil {
@@ -106,7 +106,7 @@ func Replay(ctx context.Context, src *source.Source, o *oldrows.ReplayOptions, l
 	}
 	r.SetReplay(o)
 	r.withSlot.Lock = lock
-	return r.RunSessions(ctx)
+	return r.runUnlessStopped(ctx)
 }
 
 // attempt starts one session, and returns why it has ended.

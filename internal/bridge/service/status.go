@@ -66,13 +66,9 @@ func (s *Service) Status() bridgestatus.Status {
 
 // bridgeStatus returns the bridge's part of the status.
 func (s *Service) bridgeStatus() slotmonitor.Bridge {
-	g := s.Resources.Stats.Bridge()
-	r := s.health.Readiness()
+	g := s.Relay.Status()
 	g.Source = s.config.Source.Name
 	g.Slot = s.source.Slot.Slot
-	g.Role = string(r.Role)
-	g.Holder = r.Holder
-	g.Ready = r.Ready
 	if !g.At.IsZero() {
 		g.Silent = wholeSecondsSince(g.At)
 	}
@@ -80,15 +76,11 @@ func (s *Service) bridgeStatus() slotmonitor.Bridge {
 		g.Slot = ""
 	}
 
-	g.Problems = s.withLostNATS(r.Problems)
-	g.Degraded = r.Degraded
+	g.NATSFault = s.natsFault(g.Problems)
+	g.Problems = s.withLostNATS(g.Problems)
 	g.Budget = s.config.Publish.MaxInFlightBytes
 	if l := s.link.State(); l.IsOutage() {
 		g.NATSDown = l.Why
-	}
-	g.NATSFault = s.natsFault(r.Problems)
-	if s.health.Reported(health.ProblemSession) {
-		g.PostgresFault = s.Relay.PostgresFault()
 	}
 
 	parked := s.Resources.Parked.Load()

@@ -9,6 +9,7 @@ import (
 
 // ownBridge is a bridge in this process, which runs because no other held the slot.
 type ownBridge struct {
+	relay    *relay.Relay
 	cancel   context.CancelFunc
 	done     chan error // holds the result; whoever reads it puts it back
 	reported bool       // ended has returned its error
@@ -32,7 +33,7 @@ func startOwn(ctx context.Context, v *Verifier) (*ownBridge, error) {
 
 	// Only stop ends it. If an interrupt did, ended would report that as a failure.
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	o := &ownBridge{cancel: cancel, done: make(chan error, 1)}
+	o := &ownBridge{relay: b, cancel: cancel, done: make(chan error, 1)}
 	go func() {
 		defer started()
 		o.done <- b.RunOnce(ctx)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/tidegate-cdc/tidegate/internal/bridge/standstill"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
@@ -160,7 +161,7 @@ func (p *publisher) needsBridge(ctx context.Context, now time.Time) (bool, error
 }
 
 // finishLast returns when a bridge has finished the last request. If no bridge is running, it starts one in this process. It calls onProgress
-// meanwhile, except while it shows a wait for the duplicate window.
+// meanwhile, except while it shows a wait for the duplicate window. It fails if the bridge cannot go on.
 func (p *publisher) finishLast(ctx context.Context, onProgress func()) error {
 	p.silentSince = time.Time{}
 	began := time.Now()
@@ -172,13 +173,18 @@ func (p *publisher) finishLast(ctx context.Context, onProgress func()) error {
 		}
 	}
 
+	watch := p.verifier.watchBridges(p, p.last.Table)
 	for !p.last.Done {
 		if err := p.ensureBridge(ctx); err != nil {
 			return err
 		}
 
-		if time.Since(movedAt) < stalledAfter || !p.showDuplicateWindow(ctx, began) {
+		awaitsWindow := time.Since(movedAt) >= stalledAfter && p.showDuplicateWindow(ctx, began)
+		if !awaitsWindow {
 			onProgress()
+		}
+		if err := watch.Check(ctx, standstill.Look{At: time.Now(), Position: uint64(finished), Explained: awaitsWindow}); err != nil {
+			return err
 		}
 
 		turn, cancel := context.WithTimeout(ctx, bridgeCheckEvery)

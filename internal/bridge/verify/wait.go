@@ -1,12 +1,14 @@
 package verify
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/standstill"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/retry"
@@ -21,11 +23,12 @@ var ErrNoBridge = errors.New("no bridge holds it")
 
 // wait returns when the slot is confirmed up to an LSN. A slot that is lost or missing never gets there, so wait returns at once:
 // rows that the stream does not have by then are missing. With needsSlot, such a slot is an error instead. It also fails after Options.Timeout,
-// and with ErrNoBridge if no bridge works on the slot, unless a repair can start one.
+// if the bridge cannot go on, and with ErrNoBridge if no bridge works on the slot, unless a repair can start one.
 func (v *verifying) wait(ctx context.Context, upto decoder.LSN) error {
 	began := time.Now()
 	nudged := false
 	var holder holderWatch
+	watch := v.watchBridges(v.why.publisher, "")
 	for {
 		srv, err := slot.Inspect(ctx, v.now, v.Source.Slot)
 		if err != nil {
@@ -43,7 +46,10 @@ func (v *verifying) wait(ctx context.Context, upto decoder.LSN) error {
 
 		startsBridge := v.why.publisher != nil
 		if !startsBridge && holder.absent(srv.Slot, now) {
-			return v.noBridge(srv.Slot.Confirmed, upto)
+			return cmp.Or(watch.Stopped(ctx), v.noBridge(srv.Slot.Confirmed, upto))
+		}
+		if err := watch.Check(ctx, standstill.Look{At: now, Position: uint64(srv.Slot.Confirmed)}); err != nil {
+			return err
 		}
 		if now.Sub(began) > v.o.Timeout {
 			return v.notCaughtUp()
