@@ -85,6 +85,25 @@ func (s *Stream) ReadKeys(ctx context.Context, pattern string) iter.Seq2[*Messag
 	}
 }
 
+// Keys returns the keys that match a pattern, also deleted ones. It takes two requests, however many there are.
+func (c *Conn) Keys(ctx context.Context, pattern string) (map[string]bool, error) {
+	ctx, cancel := c.bounded(ctx)
+	defer cancel()
+	bucket, err := c.js.Stream(ctx, ParkedStream)
+	if err != nil {
+		return nil, err
+	}
+	info, err := bucket.Info(ctx, jetstream.WithSubjectFilter(parkedSubject(pattern)))
+	if err != nil {
+		return nil, err
+	}
+	keys := map[string]bool{}
+	for subject := range info.State.Subjects {
+		keys[strings.TrimPrefix(subject, parkedSubject(""))] = true
+	}
+	return keys, nil
+}
+
 // Get returns the entry of a key, nil if there is none. It asks the leader, because a replica may lag behind.
 func (c *Conn) Get(ctx context.Context, key string) (*Message, error) {
 	return c.getMsg(ctx, ParkedStream, msgGet{LastFor: parkedSubject(key)})

@@ -253,9 +253,9 @@ func TestNoCostGrowsFasterThanTheNumberOfOutboxes(t *testing.T) {
 			"an idle count": {0, 2, 0}, "the cut of a round": {5, 2, 0}, "the backlog": {0, 0, 0}, "a count of unproven rows": {15, 7, 2},
 			"maintain": {17, 7, 2}, "verify": {7, 7, 2}, "the plan": {9, 9, 0}, "recover": {unlimited, unlimited, 4},
 		},
-		polling: { // a plan reads the record of each of the 64 partitions of an outbox
+		polling: {
 			"an idle count": {5, 1, 0}, "a count of unproven rows": {5, 1, 0},
-			"maintain": {8, 0, 0}, "verify": {6, 6, 2}, "the plan": {8, 72, 0}, "recover": {unlimited, unlimited, 4},
+			"maintain": {8, 0, 0}, "verify": {6, 6, 2}, "the plan": {8, 14, 0}, "recover": {unlimited, unlimited, 4},
 		},
 	}
 	forBothKinds(t, func(t *testing.T, kind string) {

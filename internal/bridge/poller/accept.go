@@ -52,16 +52,23 @@ func FindLostRecords(ctx context.Context, src *source.Source, conn *publish.Conn
 	found := &LostRecords{keys: map[kvrecord.Record[batchRecord]]savedRecord{}}
 	ends, lost := map[string]uint64{}, map[string]*publish.LostError{}
 	for _, o := range src.Outboxes {
+		exists, err := conn.Keys(ctx, parking.PollKeys(src.Config.Source.Name, o.Table.Name))
+		if errors.Is(err, jetstream.ErrStreamNotFound) { // the bucket is missing, so there is no record to compare
+			return found, nil
+		}
+		if err != nil {
+			return nil, err
+		}
 		for part := range partitions {
 			key := batchKey(parking.PollKey(src.Config.Source.Name, o.Table.Name, part), o)
-			n, version, err := readKey(ctx, conn, key)
-			if errors.Is(err, jetstream.ErrStreamNotFound) { // the bucket is missing, so there is no record to compare
-				return found, nil
+			if !exists[key.Key] {
+				continue
 			}
+			n, version, err := readKey(ctx, conn, key)
 			if err != nil {
 				return nil, err
 			}
-			if n.Stream != o.StreamName { // there is no record, or it is from when the outbox had another stream
+			if n.Stream != o.StreamName { // it was deleted, or is from when the outbox had another stream
 				continue
 			}
 			end, known := ends[n.Stream]
@@ -101,6 +108,21 @@ func FindLostRecords(ctx context.Context, src *source.Source, conn *publish.Conn
 		return !r.State.Unresolved() || o == nil || !found.has(o.StreamName)
 	})
 	return found, err
+}
+
+// CheckStreams returns a *publish.LostError if a stream has lost messages that its stream record names. Unlike FindLostRecords, it makes no
+// request for each outbox.
+func CheckStreams(ctx context.Context, src *source.Source, conn *publish.Conn) error {
+	var found LostRecords
+	for _, s := range src.Config.Streams {
+		if err := found.checkStreamRecord(ctx, src, conn, s.Name); err != nil {
+			return err
+		}
+	}
+	if len(found.Streams) > 0 {
+		return found.Streams[0]
+	}
+	return nil
 }
 
 func (l *LostRecords) has(stream string) bool {

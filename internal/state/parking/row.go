@@ -131,6 +131,9 @@ func PollKey(source, table string, part int) string {
 	return fmt.Sprintf("%s%s.%s.%d", pollKey, source, hash(table), part)
 }
 
+// PollKeys returns the pattern of these keys for a table.
+func PollKeys(source, table string) string { return pollKey + source + "." + hash(table) + ".*" }
+
 // StreamRecordKey returns the key under which a polling source records what a stream has acknowledged.
 func StreamRecordKey(source, stream string) string {
 	return pollKey + source + ".stream." + hash(stream)
@@ -138,6 +141,9 @@ func StreamRecordKey(source, stream string) string {
 
 // MappingKey returns the key under which pollers record how they read a table.
 func MappingKey(source, table string) string { return pollKey + source + ".mapping." + hash(table) }
+
+// MappingKeys returns the pattern of these keys.
+func MappingKeys(source string) string { return pollKey + source + ".mapping.*" }
 
 // PolledKey returns the key that exists if a source is polled.
 func PolledKey(source string) string { return pollKey + source + ".polled" }
