@@ -29,9 +29,9 @@ func newMaintainCmd(s *settings) *cobra.Command {
 		Short: "Delete published rows from the outbox tables",
 		Long: "Deletes published rows that are older than retention.keep from the outbox tables. With retention.keep: 0, the default, it deletes none.\n" +
 			"\n" +
-			"It first waits until the bridge has confirmed all rows committed so far. If PostgreSQL, NATS or the bridge does not answer, it deletes\n" +
-			"nothing. Exit code 3: the bridge did not confirm in time. Old rows stay if nothing proves that they were published, that they were\n" +
-			"done before the takeover, or that you have left them out.\n" +
+			"With a slot, it first waits until the bridge has confirmed all rows committed so far. It deletes nothing if NATS does not answer.\n" +
+			"Exit code 3: the bridge did not confirm in time, or a recovery may need the rows. Old rows stay if nothing proves that they were\n" +
+			"published, that they were done before the takeover, or that you have left them out.\n" +
 			"\n" +
 			"If an outbox is partitioned by time (tidegate migrate up --partition), it creates partitions 14 days ahead, or 3 days ahead if they\n" +
 			"are hourly, and drops those whose rows may all be deleted.\n" +

@@ -30,6 +30,9 @@ var causes = []cause{
 		return h.outbox == cleaned || h.has(maintainer)
 	}},
 	{[]int{3}, `confirmed only up to`, func(_ *history, a *actor) bool { return a.role == maintainer }},
+	{[]int{3}, `no record that it is polled`, func(h *history, a *actor) bool {
+		return a.role == maintainer && h.state == firstStart && a.found != started
+	}},
 	{[]int{5, 6}, timesOut.String(), func(_ *history, a *actor) bool { return a.held }},
 
 	// What is left of a removed source can look like any incident. But a slot is not removed under the process that has taken it.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/operate/doctor"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
+	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
 )
 
 func TestMaintainWorksAfterTheFixOfDoctor(t *testing.T) {
@@ -31,6 +32,7 @@ func TestMaintainWorksAfterTheFixOfDoctor(t *testing.T) {
 			s.set("source.kind", "poll")
 			s.set("outboxes[0].order_by", "created_at")
 			s.set("retention.keep", "192h")
+			env.RecordPolled(t, s.load())
 			role := s.useRole("")
 			s.exec("GRANT SELECT ON outbox TO " + role)
 			if name != "role" {

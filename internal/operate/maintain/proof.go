@@ -13,7 +13,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/accounting/unsent"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/format1"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
-	"github.com/tidegate-cdc/tidegate/internal/compare/rowstate"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
@@ -42,19 +41,16 @@ type proof struct {
 // If that fails for an outbox, its reasons stay nil, and the error goes into outbox.unproven.
 func (m *Maintainer) prove(ctx context.Context, tables []*outbox) (*proof, error) {
 	if m.Source.Polls() {
-		for _, t := range tables {
-			t.reasons = rowstate.Of(t.sql, rowstate.Records{Parked: isParked(t.sql)})
-		}
-		return &proof{published: "true", missing: "false"}, nil // each row shows it: see outboxsql.Table.Stays
+		return m.provePolled(ctx, tables)
 	}
 
 	if _, err := m.inspectSlot(ctx); err != nil {
 		return nil, err
 	}
 	// Without NATS the slot does not advance, so the connection comes before the wait for it.
-	conn, err := m.Source.DialNATS(ctx, publish.Hooks{})
+	conn, err := m.dialNATS(ctx)
 	if err != nil {
-		return nil, errorpolicy.FromNATS(err)
+		return nil, err
 	}
 	defer conn.Close()
 
@@ -101,6 +97,19 @@ func (m *Maintainer) prove(ctx context.Context, tables []*outbox) (*proof, error
 		m.giveUp(ctx, t, p.obstacles[t.Table])
 	}
 	return p, nil
+}
+
+// dialNATS connects to NATS. Its hint says why that is needed, because the job of maintain may have been given only a role in PostgreSQL.
+func (m *Maintainer) dialNATS(ctx context.Context) (*publish.Conn, error) {
+	conn, err := m.Source.DialNATS(ctx, publish.Hooks{})
+	if err == nil || errors.Is(err, context.Canceled) {
+		return conn, err
+	}
+	failed := errorpolicy.ToExit(errorpolicy.FromNATS(err))
+	return nil, &exitcode.Error{
+		Code: exitcode.Code(failed), Err: errorpolicy.FromNATS(err),
+		Hint: exitcode.Hint(failed) + ". Only NATS knows whether a recovery needs the rows, so give maintain the bridge's nats.url and credentials",
+	}
 }
 
 // giveUp keeps all rows of an outbox for this run, unless err is nil.
@@ -196,12 +205,20 @@ func (m *Maintainer) readCheckpoint(ctx context.Context, conn *publish.Conn, srv
 		return nil, m.unproven(fmt.Sprintf("it ends at %s, but the slot is confirmed up to %s", cp.Confirmable, srv.Slot.Confirmed), incident.SlotAhead.Advice())
 	}
 
-	if gap, err := records.Of(m.Source, conn).ReadGap(ctx); err != nil {
+	if err := requireNoGap(ctx, records.Of(m.Source, conn)); err != nil {
 		return nil, err
-	} else if gap != nil {
-		return nil, m.unproven("a gap is open: "+gap.String(), records.GapHint)
 	}
 	return cp, nil
+}
+
+// requireNoGap returns an error while a gap is open.
+func requireNoGap(ctx context.Context, store records.Store) error {
+	if gap, err := store.ReadGap(ctx); err != nil {
+		return err
+	} else if gap != nil {
+		return &exitcode.Error{Code: exitcode.Found, Err: errors.New("a gap is open: " + gap.String()), Hint: records.GapHint}
+	}
+	return nil
 }
 
 // findObstacles returns, by table, why the rows of an outbox are still needed for a comparison. It fails if the bridge does not publish every outbox:

@@ -58,20 +58,28 @@ func maintainer(t *testing.T, s *env.System) *maintain.Maintainer {
 	return newMaintainer(t, s.Config, roleURL(s))
 }
 
-// newMaintainer returns a maintainer for a configuration.
+// newMaintainer returns a maintainer for a configuration. One that names no NATS server gets its own, with the records of a poller.
 func newMaintainer(t *testing.T, text, url string) *maintain.Maintainer {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "tidegate.yaml")
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	cfg, _, err := config.Load(config.Options{File: file, Environ: []string{"TIDEGATE_POSTGRES_URL=" + url}})
+	environ := []string{"TIDEGATE_POSTGRES_URL=" + url}
+	isAlone := !strings.Contains(text, "nats:")
+	if isAlone {
+		environ = append(environ, "TIDEGATE_NATS_URL="+testkit.NATS(t).URL())
+	}
+	cfg, _, err := config.Load(config.Options{File: file, Environ: environ})
 	if err != nil {
 		t.Fatal(err)
 	}
 	src, err := source.New(cfg, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
+	}
+	if isAlone {
+		env.RecordPolled(t, cfg)
 	}
 	return &maintain.Maintainer{Source: src, Timeout: testkit.Patience(30 * time.Second)}
 }
