@@ -392,6 +392,14 @@ func (p *Polling) Finish() string {
 // ReturningPending returns a clause for Finish and FinishListed, if they mark rows. It tells for each row whether it is still pending.
 func (p *Polling) ReturningPending() string { return " RETURNING (" + p.t.Unpublished() + ") IS TRUE" }
 
+// Age returns the statement for the seconds since the row with the relation $1 and the ctid $2 was created or became due. The result is NULL
+// if no finite time shows that, or if the row has changed.
+func (p *Polling) Age() string {
+	ready := p.t.Times().readyAtOrNull()
+	return "SELECT date_part('epoch', clock_timestamp()) - min(date_part('epoch', " + ready + "))" + p.t.From() +
+		" WHERE t.tableoid = $1::oid AND t.ctid = $2::tid AND isfinite(" + ready + ")"
+}
+
 // SharedCtid returns the statement that names one of the relations $1 in which several rows have the same one of the ctids $2.
 func (p *Polling) SharedCtid() string {
 	return "SELECT (pg_identify_object('pg_class'::regclass, t.tableoid, 0)).identity" + p.t.From() +

@@ -1,7 +1,6 @@
 package poller
 
 import (
-	"log/slog"
 	"maps"
 	"slices"
 	"testing"
@@ -16,7 +15,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
-	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -132,16 +130,10 @@ func TestABatchReadsNoRowFromTheFirstParkedOneOfItsAggregate(t *testing.T) {
 
 // The records are written at the same time, and any may be the last.
 func TestOneInterruptedPartitionDecidesFromWhereTheStreamIsRead(t *testing.T) {
-	conn, err := publish.Connect(t.Context(), publish.Config{URL: testkit.NATS(t).URL()}, slog.New(slog.DiscardHandler), publish.Hooks{})
-	if err == nil {
-		defer conn.Close()
-		_, err = conn.EnsureParkedBucket(t.Context(), 1, false)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	s := newStepped(t)
+	undated := s.open(bySequenceAlone).tables[0].described // so only the records decide
 	p, _ := batchOf()
-	p.res.Conn = conn
+	p.res.Conn = s.conn
 	p.res.Config.Source.Name = "app"
 	for attempt, partitions := range []int32{1, 16, 32, 64} {
 		var rows []*row
@@ -149,6 +141,7 @@ func TestOneInterruptedPartitionDecidesFromWhereTheStreamIsRead(t *testing.T) {
 			rows = append(rows, &row{part: part, id: 1, orderValue: int64(-attempt)})
 		}
 		_, b := batchOf(rows...)
+		b.described = undated
 		after, err := p.records.writeRecords(t.Context(), b, uint64(900+attempt))
 		if err != nil || attempt > 0 && after != 900 {
 			t.Errorf("with %d partitions, the stream is read after %d; error %v", partitions, after, err)

@@ -75,8 +75,7 @@ type batchRecord struct {
 	At     time.Time `json:"at"`
 }
 
-// lostCommits bounds what a failover is assumed to lose: the commits of at most this much time. If it loses older marks, their rows
-// may be stored twice.
+// lostCommits bounds what a failover is assumed to lose: the commits of at most this much time. For older marks, see reachBack.
 const lostCommits = time.Minute
 
 // span describes the rows of one or more batches by their lowest and highest order value, and tells where their messages begin.
@@ -367,14 +366,16 @@ func (br *batchRecords) readUnknown(ctx context.Context, t *table, parts []int32
 	return read
 }
 
+// followingRecord is the record of a new batch in one partition. from is the stream sequence after which its rows are searched, or noneSent.
+type followingRecord struct {
+	saved savedRecord
+	from  uint64
+}
+
 // writeRecords writes a batch record for each partition whose rows are about to be published. If an earlier batch was interrupted,
 // it returns the stream sequence after which the stream has to be read first; otherwise noneSent. end is the stream's last sequence.
 func (br *batchRecords) writeRecords(ctx context.Context, b *batch, end uint64) (after uint64, err error) {
-	type result struct {
-		saved savedRecord
-		from  uint64
-	}
-	written, errs := eachPartition(maps.Keys(b.read), func(part int32) (r result, err error) {
+	written, errs := eachPartition(maps.Keys(b.read), func(part int32) (r followingRecord, err error) {
 		r.saved, r.from, err = br.writeRecord(ctx, b, part, end)
 		return r, err
 	})
@@ -500,6 +501,11 @@ func (br *batchRecords) writeRecord(ctx context.Context, b *batch, part int32, e
 		}
 
 		next, after := before.follow(rows, end, interrupted, time.Now())
+		if interrupted && next.First < before.First {
+			if after, err = br.reachBack(ctx, b, part, known.Revision, &next, after); err != nil {
+				return known, 0, err
+			}
+		}
 		version, err := br.putRecord(ctx, t, key, next, known.Version)
 		if err == nil {
 			return savedRecord{batchRecord: next, Version: version, replaced: before}, after, nil

@@ -50,12 +50,21 @@ func (br *batchRecords) writeRecordsByID(ctx context.Context, b *batch, end uint
 		return 0, err
 	}
 
+	followed, errs := eachPartition(maps.Keys(records), func(part int32) (r followingRecord, err error) {
+		n, fresh := records[part], br.last(b.table, part).Revision == 0
+		next, from, isBelow := n.followByID(b.read[part], due, fresh, end)
+		if isBelow {
+			from, err = br.reachBack(ctx, b, part, n.Revision, &next, from)
+		}
+		return followingRecord{savedRecord{batchRecord: next, Version: n.Version, replaced: n.batchRecord, lastText: b.read[part].lastText}, from}, err
+	})
+	if len(errs) > 0 {
+		return 0, errs[0]
+	}
 	after = noneSent
-	for part, n := range records {
-		fresh := br.last(b.table, part).Revision == 0
-		next, from := n.followByID(b.read[part], due, fresh, end)
-		records[part] = savedRecord{batchRecord: next, Version: n.Version, replaced: n.batchRecord, lastText: b.read[part].lastText}
-		after = min(after, from)
+	for part, r := range followed {
+		records[part] = r.saved
+		after = min(after, r.from)
 	}
 
 	if err := br.putRecords(ctx, b.table, records); err != nil {
@@ -72,8 +81,8 @@ func (br *batchRecords) writeRecordsByID(ctx context.Context, b *batch, end uint
 //
 // fresh means that this session has not published the partition yet, so a failover may have come in between. The database may then have
 // lost the rows that r lists, together with the marks of earlier rows. No listed row is due in that case, and suggestsLostCommits
-// decides.
-func (r *savedRecord) followByID(rows *unpublished, due map[int64]int64, fresh bool, end uint64) (next batchRecord, after uint64) {
+// decides. isBelow means that the rows begin before those that r lists: see reachBack.
+func (r *savedRecord) followByID(rows *unpublished, due map[int64]int64, fresh bool, end uint64) (next batchRecord, after uint64, isBelow bool) {
 	// stillDue returns the ids of a packed list whose rows are due, and widens s to their order values.
 	stillDue := func(list []byte, s *span) (ids []int64) {
 		for _, id := range unpack(list) {
@@ -93,12 +102,15 @@ func (r *savedRecord) followByID(rows *unpublished, due map[int64]int64, fresh b
 		earlier := *r.Interrupted
 		open = append(open, stillDue(r.Open, &earlier)...)
 		before.Interrupted = &earlier
-		if !interrupted && len(open) == 0 && rows.orderValues[0] >= earlier.Last {
+		// Very many rows may have the last order value, as those without a due time do. Their second one shows whether they are past.
+		isPast := cmp.Or(cmp.Compare(rows.orderValues[0], earlier.Last), cmp.Compare(rows.secondOrderValues[0], r.InterruptedSecondOrderValue)) >= 0
+		if !interrupted && len(open) == 0 && isPast {
 			before.Interrupted, before.Seen = nil, nil
 		}
 	}
 
-	if interrupted && !slices.Contains(open, rows.ids[0]) {
+	isBelow = interrupted && !slices.Contains(open, rows.ids[0])
+	if isBelow {
 		// The record does not list the first row, so a completed batch may have published it, and a failover has lost its mark. The search
 		// then begins further back in the stream, at Former.
 		before.After = r.Former
@@ -114,7 +126,7 @@ func (r *savedRecord) followByID(rows *unpublished, due map[int64]int64, fresh b
 	if after != noneSent && next.areNew(rows) {
 		after = noneSent
 	}
-	return next, after
+	return next, after, isBelow
 }
 
 // suggestsLostCommits reports whether an earlier batch may have published some of the rows, and the database has lost their marks. The caller

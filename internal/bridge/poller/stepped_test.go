@@ -26,10 +26,11 @@ import (
 
 // Mappings of the table of a stepped.
 const (
-	bySequence = "columns: {aggregate_id: key}, order_by: seq"
-	byTime     = "columns: {aggregate_id: key}, order_by: created_at"
-	byDueTime  = "columns: {aggregate_id: key}, due: due"
-	byJSONPath = "columns: {aggregate_id: {column: payload, path: key}}, order_by: created_at"
+	bySequence      = "columns: {aggregate_id: key}, order_by: seq"
+	bySequenceAlone = `columns: {aggregate_id: key, created_at: ""}, order_by: seq`
+	byTime          = "columns: {aggregate_id: key}, order_by: created_at"
+	byDueTime       = "columns: {aggregate_id: key}, due: due"
+	byJSONPath      = "columns: {aggregate_id: {column: payload, path: key}}, order_by: created_at"
 )
 
 const steppedTable = `CREATE TABLE outbox (id text, seq bigserial, aggregate_type text DEFAULT 'order', key text, event_type text, payload text,
