@@ -31,8 +31,8 @@ var (
 	// ErrStalled means that this process did not run for a while: a signal stopped it, or its machine was suspended. PostgreSQL
 	// may have given the slot to another instance, which may have published what is still in this process's buffers.
 	ErrStalled = errors.New("this process did not run for a while; another instance may have taken over")
-	// ErrMoved means that the session is connected to a server that its address has left.
-	ErrMoved = errors.New("the server is read-only by default, and postgres.url now leads to another one")
+	// ErrMoved means that the session has begun on a server that its address has left.
+	ErrMoved = errors.New("postgres.url now leads to another or a restarted server")
 	// ErrPublicationGrew means that rows have arrived from a table that was added to a publication after the session began.
 	ErrPublicationGrew = errors.New("a table was added to a publication since the session began")
 	// ErrNoPublication means that a source without outboxes lacks their empty publication, as during pg_restore --clean. No row depends on

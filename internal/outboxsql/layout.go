@@ -16,6 +16,8 @@ import (
 // Layout is what a poller compares in each batch, to notice that a migration has changed the columns of an outbox.
 type Layout struct {
 	Mark MarkIdentity
+	// server is when the server was started that has answered, or "".
+	server string
 	// types holds the OID of each column's type, by the column's name.
 	types map[string]string
 }
@@ -30,9 +32,17 @@ func (l Layout) Retyped(former Layout) string {
 	return ""
 }
 
-// Equal reports whether two layouts have the same mark, columns and types.
+// HasMoved reports whether former was read from another server, or before a restart. A pooler can hide both from its clients.
+func (l Layout) HasMoved(former Layout) bool {
+	return l.server != "" && former.server != "" && l.server != former.server
+}
+
+// serverSQL is the expression for Layout.server. No setting changes its text.
+const serverSQL = "(date_part('epoch', pg_postmaster_start_time()) * 1e6)::bigint::text"
+
+// Equal reports whether two layouts have the same server, mark, columns and types.
 func (l Layout) Equal(other Layout) bool {
-	return l.Mark == other.Mark && maps.Equal(l.types, other.types)
+	return l.server == other.server && l.Mark == other.Mark && maps.Equal(l.types, other.types)
 }
 
 // ReadLayout reads the layout from the catalog. It is empty if the table does not exist, and its Mark is zero without that column.
@@ -49,19 +59,19 @@ func ReadLayouts(ctx context.Context, q Querier, specs []Spec) (map[string]Layou
 		names[i], marks[i] = s.Name, s.MarkColumn()
 	}
 
-	const query = `SELECT named.name, attname::text = named.mark, atttypid::text, attname::text, attrelid, attnum
+	const query = `SELECT named.name, attname::text = named.mark, atttypid::text, attname::text, attrelid, attnum, ` + serverSQL + `
 		FROM unnest($1::text[], $2::text[]) AS named (name, mark) JOIN pg_attribute ON attrelid = (` + pgcatalog.OIDOfNamed + `) WHERE attnum > 0 AND NOT attisdropped`
 	var (
-		table, typ string
-		isMark     bool
-		column     MarkIdentity
+		table, typ, server string
+		isMark             bool
+		column             MarkIdentity
 	)
 	all := make(map[string]Layout, len(specs))
 	rows, _ := q.Query(ctx, query, names, marks) // ForEachRow returns its error
-	_, err := pgx.ForEachRow(rows, []any{&table, &isMark, &typ, &column.Name, &column.Table, &column.Number}, func() error {
+	_, err := pgx.ForEachRow(rows, []any{&table, &isMark, &typ, &column.Name, &column.Table, &column.Number, &server}, func() error {
 		l := all[table]
 		if l.types == nil {
-			l.types = map[string]string{}
+			l.server, l.types = server, map[string]string{}
 		}
 		l.types[column.Name] = typ
 		if isMark {
@@ -86,7 +96,7 @@ func (s Spec) readLayout(ctx context.Context, conn *pgx.Conn, before string, cla
 	schema, name, _ := strings.Cut(s.Name, ".")
 	table := "(SELECT c.oid FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE n.nspname = " + Literal(schema) +
 		" AND c.relname = " + Literal(name) + ")"
-	query := "SELECT attname, atttypid, attrelid, attnum, " + string(claim) + " FROM (" + SetLocal(AsReplicated...) + ") AS settings, pg_attribute" +
+	query := "SELECT attname, atttypid, attrelid, attnum, " + string(claim) + ", " + serverSQL + " FROM (" + SetLocal(AsReplicated...) + ") AS settings, pg_attribute" +
 		" WHERE attrelid = " + table + " AND attnum > 0 AND NOT attisdropped"
 	results, err := conn.PgConn().Exec(ctx, before+"; "+query).ReadAll()
 	if err != nil {
@@ -97,7 +107,7 @@ func (s Spec) readLayout(ctx context.Context, conn *pgx.Conn, before string, cla
 	l = Layout{types: map[string]string{}}
 	for _, row := range rows {
 		column := string(row[0])
-		l.types[column] = string(row[1])
+		l.types[column], l.server = string(row[1]), string(row[5])
 		if column == s.MarkColumn() {
 			l.Mark.Name = column
 			_, err = fmt.Sscan(string(row[2])+" "+string(row[3]), &l.Mark.Table, &l.Mark.Number)

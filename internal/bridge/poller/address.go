@@ -44,7 +44,7 @@ func (c *chores) followAddress(ctx context.Context) error {
 	defer source.CloseSQL(ctx, fresh)
 	there, err := c.res.Source.ReadServer(ctx, fresh)
 	if err == nil && !there.Is(&here) {
-		return errorpolicy.ErrMoved
+		return fmt.Errorf("the server is read-only by default: %w", errorpolicy.ErrMoved)
 	}
 	return nil
 }

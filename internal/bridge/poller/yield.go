@@ -67,8 +67,12 @@ func (t *table) takeLocks(ctx context.Context, before string, claim outboxsql.Cl
 }
 
 // changeTo returns an error if a column has changed since t.layout, and otherwise nil. Statements and messages
-// depend on the columns, so the table must be described again.
+// depend on the columns, so the table must be described again. On another server it ends the session, because only a new one looks for
+// lost commits.
 func (t *table) changeTo(now outboxsql.Layout) error {
+	if now.HasMoved(t.layout) {
+		return errorpolicy.ErrMoved
+	}
 	if now.Mark.Replaces(t.layout.Mark) {
 		return errMarkReplaced
 	}
