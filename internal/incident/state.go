@@ -43,7 +43,7 @@ type State struct {
 	GapOfReplay bool
 	// GapOfLastMarks means that only marked rows without a message have opened the gap.
 	GapOfLastMarks bool
-	// Undecided names the polled outboxes whose marks may be another relay's, because NATS has no trace of the source.
+	// Undecided names the polled outboxes whose marks may be another relay's, because NATS has no trace of them.
 	Undecided []string
 	// Dismiss is the operator's choice not to publish doubtful rows.
 	Dismiss bool

@@ -125,16 +125,15 @@ func TestAPollerOpensAGapIfNATSHasGoneBackIntoItsFirstStart(t *testing.T) {
 	}
 }
 
-// NATS has no record of the outbox then. Its marks count as tidegate's, unless the configuration names their column.
+// NATS has no record of the outbox then. Its marks count as tidegate's, unless the configuration names their column: see addedScene.
 func TestAPollerOpensAGapIfNATSHasGoneBackToBeforeAnOutboxWasAdded(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
-		keys, markedAt string
-		renamed, gap   bool
+		markedAt     string
+		renamed, gap bool
 	}{
 		"the default mark":     {markedAt: young, gap: true},
 		"older than NATS":      {markedAt: old},
-		"another relay's":      {keys: "published: published_at", markedAt: young},
 		"under its other name": {markedAt: young, renamed: true},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -147,7 +146,7 @@ func TestAPollerOpensAGapIfNATSHasGoneBackToBeforeAnOutboxWasAdded(t *testing.T)
 				s.must(bucket.Delete(t.Context(), parking.IDsKey("app", "public.former")))
 			}
 			s.exec("INSERT INTO added (id, published_at) VALUES ('lost', " + c.markedAt + ")")
-			s.outboxes += ", {table: public.added, stream: OUTBOX, " + c.keys + "}"
+			s.outboxes += ", {table: public.added, stream: OUTBOX}"
 			if !c.gap {
 				s.poll("last")
 				s.wantGap(false)
@@ -199,13 +198,13 @@ func TestRowsThatSomeoneElseHasMarkedCanBeDismissed(t *testing.T) {
 	t.Parallel()
 	s := markedScene(t, "")
 	s.poll("first")
-	s.exec(markByHand("skipped"))
-	s.awaitGap()
+	s.exec(markByHand("skipped") + insertSQL("next", young))
+	s.awaitGap() // the row stalls no other
 	s.wantPlan(incident.GapOpen, 0, 1)
 	s.recover(flags{dismiss: true})
 	s.poll("last")
 	s.wantGap(false)
-	s.wantStored("first last")
+	s.wantStored("first next last")
 }
 
 // Each mark is later than all records in NATS, as after a kill. So only the stream's state explains that its message is gone.
@@ -316,9 +315,10 @@ func TestATakeoverIsAcceptedOnce(t *testing.T) {
 	s.exec(markByHand("meanwhile")) // the old relay was still running
 	s.poll("first")
 
-	// An outbox that is added later needs no command.
+	// An outbox that is added later needs the command too.
 	s.exec("CREATE TABLE other (LIKE outbox INCLUDING ALL); INSERT INTO other (id, status) VALUES ('added', 'SENT')")
 	s.outboxes += ", " + fmt.Sprintf(outboxOf, "other")
+	inprocess.AcceptAll(t, s.config(), "another relay")
 	s.poll("second")
 	s.poll("third")
 	s.wantGap(false)

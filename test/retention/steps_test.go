@@ -108,6 +108,7 @@ func (h *history) addOutbox() {
 		h.Logf("outbox %+v", o)
 		h.Role.Grant(h, h.Config, nil)
 		h.join(o)
+		h.AcceptTakeover(h)
 	})
 	h.write()
 }
@@ -117,9 +118,6 @@ func (h *history) restart(between func()) {
 		env.Stop(h, h.bridge)
 	}
 	between()
-	if h.bridge == nil {
-		h.AcceptTakeover(h)
-	}
 	h.bridge = h.Start(h)
 }
 

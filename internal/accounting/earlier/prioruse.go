@@ -141,6 +141,14 @@ func (s Search) PolledUses(ctx context.Context) (uses map[*source.Outbox]PolledU
 // events of different aggregates can overtake each other, so the first event need not be that of the first row.
 const mostFirstIDs = 1000
 
+// firstIDs returns the ids of the rows of an outbox's oldest events.
+func firstIDs(events []trace) (ids []string) {
+	for _, e := range events[:min(len(events), mostFirstIDs)] {
+		ids = append(ids, event.KeyID(e.key))
+	}
+	return ids
+}
+
 // readPolledUse compares the marks of an outbox with its stream. In a table that tidegate migrate has made, all marks count as tidegate's.
 // In any other, they may be a former relay's. The caller has called m.hasMarked.
 func (s Search) readPolledUse(ctx context.Context, streams tracer, m *marks) (result PolledUse, err error) {
@@ -173,11 +181,7 @@ func (s Search) readPolledUse(ctx context.Context, streams tracer, m *marks) (re
 	// The stream has events of this source, but NATS has lost its records. It may have lost the messages after the last event too, so
 	// marked rows since then may be missing.
 	result.TakesOver = !m.madeByMigrate
-	result.Began.At = first.stored
-	events := found.byName[s.nameOf(o)]
-	for _, e := range events[:min(len(events), mostFirstIDs)] {
-		result.Began.IDs = append(result.Began.IDs, event.KeyID(e.key))
-	}
+	result.Began = outboxsql.Beginning{At: first.stored, IDs: firstIDs(found.byName[s.nameOf(o)])}
 	if *m.marked {
 		result.loss = missing.Loss{Since: last.stored, Whole: m.madeByMigrate && !found.trimmed}
 	}

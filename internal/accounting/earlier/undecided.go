@@ -15,16 +15,24 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
-// Undecided returns the outboxes of a polling source whose marks an operator has to explain. Their tables are not from tidegate migrate, and
-// NATS has no trace of the source. So either another relay has marked the rows, or NATS has lost their messages. A wrong guess would repeat
-// or lose all of them. tidegate accept decides by recording a takeover, and tidegate recover by opening a gap.
-func (s Search) Undecided(ctx context.Context, sql *pgx.Conn) (undecided []*source.Outbox, err error) {
+// Undecided returns the outboxes of a polling source whose marks an operator has to explain, because NATS has no trace of them. Either another
+// relay has marked the rows, or NATS has lost their messages. A wrong guess would repeat or lose all of them. tidegate accept decides by
+// recording a takeover, and tidegate recover by opening a gap.
+func (s Search) Undecided(ctx context.Context, sql *pgx.Conn) ([]*source.Outbox, error) {
 	if !s.source.Polls() {
 		return nil, nil
 	}
-	if first, err := s.records.NeverPolled(ctx); err != nil || !first {
+	switch first, err := s.records.NeverPolled(ctx); {
+	case err != nil:
 		return nil, err
+	case first:
+		return s.undecidedAtFirstStart(ctx, sql)
 	}
+	return s.Added(sql).undecided(ctx)
+}
+
+// undecidedAtFirstStart is Undecided for a source that NATS has no record of. The marks in a table of tidegate migrate count as its own.
+func (s Search) undecidedAtFirstStart(ctx context.Context, sql *pgx.Conn) (undecided []*source.Outbox, err error) {
 	if ids, err := s.records.ReadIDs(ctx); err != nil || ids.Exist() { // a slot leaves them too, so a switch needs no decision
 		return nil, err
 	}
@@ -84,16 +92,31 @@ func (s Search) CheckDecided(ctx context.Context, sql *pgx.Conn) error {
 	if len(undecided) == 0 {
 		return err
 	}
+	return s.ask(undecided...)
+}
+
+// ask returns the error for outboxes that are Undecided.
+func (s Search) ask(undecided ...*source.Outbox) error {
 	return &exitcode.Error{
 		Code: exitcode.Usage,
-		Err:  fmt.Errorf("start source %q: %s", s.sourceName(), DescribeUndecided(undecided)),
+		Err:  UndecidedError{s.sourceName(), undecided},
 		Hint: "if another relay has published them, stop it and run tidegate accept --yes. " +
 			"If tidegate has, NATS has lost its data: bring that back, or run " + incident.Command + " --yes",
 	}
 }
 
+// UndecidedError means that outboxes are Undecided.
+type UndecidedError struct {
+	source   string
+	outboxes []*source.Outbox
+}
+
+func (e UndecidedError) Error() string {
+	return fmt.Sprintf("start source %q: %s", e.source, DescribeUndecided(e.outboxes))
+}
+
 // DescribeUndecided says what was found about the result of Undecided.
 func DescribeUndecided(outboxes []*source.Outbox) string {
 	tables := units.NameTables(&units.Tables{}, outboxes, func(o *source.Outbox) string { return o.Table.Name })
-	return "rows of " + tables + " are marked as published, but NATS has no record or message of this source"
+	return "rows of " + tables + " are marked as published, but NATS has no record or message of them"
 }

@@ -52,6 +52,8 @@ type IDs struct {
 	// table. The deleted record may be that of any table's former name, so Of sets OtherIDs and RecordDeleted for every table that has no
 	// record.
 	deleted bool
+	// deletedAt is the revision of the last deletion.
+	deletedAt uint64
 	// damaged holds the error of each damaged record, by the name of its table. If the record belongs to no configured outbox, its table
 	// is not known, and the error is under "".
 	damaged map[string]error
@@ -75,7 +77,7 @@ func (s Store) ReadIDs(ctx context.Context) (IDs, error) {
 		case kvrecord.Exists(m):
 			all.ByTable[p.Table] = p
 		default:
-			all.deleted = true
+			all.deleted, all.deletedAt = true, version.Revision
 		}
 	}
 	return all, err
@@ -87,6 +89,17 @@ func (all IDs) WereWritten() bool { return len(all.versions) > 0 }
 
 // Exist reports whether the source has an id record now. A damaged record counts, and a deleted one does not.
 func (all IDs) Exist() bool { return len(all.ByTable)+len(all.damaged) > 0 }
+
+// AwaitsNewName reports whether the last change of the id records was a deletion. An operator has then allowed other message ids, and no
+// bridge has recorded them yet.
+func (all IDs) AwaitsNewName() bool {
+	for _, v := range all.versions {
+		if v.Revision > all.deletedAt {
+			return false
+		}
+	}
+	return all.deleted
+}
 
 // Has reports whether a table has an id record, which shows that the source has published it. A damaged record counts.
 func (all IDs) Has(table string) bool {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/tidegate-cdc/tidegate/internal/accounting/earlier"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/bucket"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/polled"
@@ -52,6 +53,8 @@ type chores struct {
 
 	requests *requests
 	counter  polled.Counter
+	// added tells reopen who has marked the rows of an outbox that the source has not polled yet.
+	added *earlier.Added
 	// removeOld removes the entries of the bucket that open has found to be needless.
 	removeOld func(context.Context) error
 	// countedAt is when the backlog was last counted.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/tidegate-cdc/tidegate/internal/accounting/earlier"
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/polled"
@@ -68,12 +69,12 @@ func (s survey) readable(all []*source.Outbox) []*source.Outbox {
 }
 
 // checkEach runs a check of the start for each of the outboxes that is readable. It keeps the error of one that may fail in s.faults,
-// and returns any other.
+// and returns any other. An outbox that waits for an operator's decision may always fail, because its configuration is right.
 func (s survey) checkEach(outboxes []*source.Outbox, check func(*source.Outbox) error) error {
 	for _, o := range s.readable(outboxes) {
 		switch err := check(o); {
 		case err == nil:
-		case s.mayFail[o.Table.Name] && (isUnfit(err) || concernsOneOutbox(err)):
+		case s.mayFail[o.Table.Name] && (isUnfit(err) || concernsOneOutbox(err)), errors.As(err, new(earlier.UndecidedError)):
 			s.faults[o.Table.Name] = err
 		default:
 			return err
@@ -143,7 +144,7 @@ func (c *chores) openTables(ctx context.Context, s survey) error {
 		case err == nil:
 			t.admit(o, c.records)
 			c.setbacks.end(t.Table.Name)
-		case !pgsession.IsLockTimeout(err) && !s.mayFail[t.Table.Name]:
+		case !pgsession.IsLockTimeout(err) && !s.mayFail[t.Table.Name] && s.faults[t.Table.Name] == nil:
 			return err
 		default:
 			if err := c.containUnopened(ctx, t, err); err != nil {
@@ -210,7 +211,7 @@ func (c *chores) reopen(ctx context.Context, tables []*table) (reopened []*table
 	}
 
 	// 3. Record the takeovers before the first batch. Afterwards, this source's marks could not be told from another relay's.
-	tables = passing(tables, func(t *table) error { return recordTakeover(ctx, c.res, slotlock.None, t.Outbox, nil) })
+	tables = passing(tables, func(t *table) error { return recordTakeover(ctx, c.res, slotlock.None, t.Outbox, nil, c.added) })
 	for _, t := range tables {
 		t.admit(openings[t], c.records)
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
+	"github.com/tidegate-cdc/tidegate/internal/testkit/inprocess"
 )
 
 // withTenants adds the outboxes t1, t2 and so on. It returns a configuration that lists them before public.outbox.
@@ -197,6 +198,8 @@ func TestAnOutboxThatWasLockedAtTheStartGetsItsTakeover(t *testing.T) {
 	b := e.start(config)
 	b.awaitReady()
 	commit()
+	b.awaitRestriction("outbox", true)
+	inprocess.AcceptAll(t, e.load(config), "another relay")
 	e.WantEvents("t1", "2")
 
 	takeover, err := b.Resources.Records().Takeover(t.Context(), b.Resources.Source.Outboxes[0])

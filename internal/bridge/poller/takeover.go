@@ -36,7 +36,8 @@ func recordTakeovers(ctx context.Context, r *instance.Resources, lock *slotlock.
 		}
 		defer source.CloseSQL(ctx, first.sql)
 	}
-	return found.checkEach(r.Source.Outboxes, func(o *source.Outbox) error { return recordTakeover(ctx, r, lock, o, first) })
+	added := r.Earlier().Added(nil)
+	return found.checkEach(r.Source.Outboxes, func(o *source.Outbox) error { return recordTakeover(ctx, r, lock, o, first, added) })
 }
 
 // readFirstStart finds out whether the outboxes were published before. It returns nil if NATS has a record that the source
@@ -63,8 +64,8 @@ func readFirstStart(ctx context.Context, r *instance.Resources, lock *slotlock.L
 //
 // Commands such as verify expect no message for another relay's rows. A takeover that is wrongly recorded would hide lost
 // events of this source. One that is wrongly left out would make the other relay's rows look missing, and a repair would
-// publish them again.
-func recordTakeover(ctx context.Context, r *instance.Resources, lock *slotlock.Lock, o *source.Outbox, first *firstStart) error {
+// publish them again. So if nothing shows who has marked the rows of an added outbox, the error is an earlier.UndecidedError.
+func recordTakeover(ctx context.Context, r *instance.Resources, lock *slotlock.Lock, o *source.Outbox, first *firstStart, added *earlier.Added) error {
 	store := r.Records().Under(lock)
 	if first != nil {
 		store = r.Records().ReadingOn(first.sql).Under(lock)
@@ -86,6 +87,10 @@ func recordTakeover(ctx context.Context, r *instance.Resources, lock *slotlock.L
 		before = first.uses[o]
 		streamLost := first.gap != nil && first.gap.Losses[o.StreamName].Whole
 		ownEventsLost = streamLost && (!first.gap.Why.IsFromMarks() || !before.TakesOver)
+	} else if was.Column == "" {
+		if before, err = added.Use(ctx, o); err != nil {
+			return err
+		}
 	}
 
 	namesMark := o.Spec().Published.Column != ""

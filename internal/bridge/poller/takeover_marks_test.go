@@ -28,7 +28,7 @@ func TestWhoseMarksAStartFinds(t *testing.T) {
 
 	want := func(name string, first *firstStart, ofAnotherRelay bool) {
 		t.Helper()
-		s.must(recordTakeover(ctx, r, slotlock.None, outbox, first))
+		s.must(recordTakeover(ctx, r, slotlock.None, outbox, first, r.Earlier().Added(nil)))
 		got, err := r.Records().Takeover(ctx, outbox)
 		if err != nil || !got.Recorded || got.Rows != ofAnotherRelay {
 			t.Errorf("%s: the record is %+v, %v", name, got, err)
@@ -63,7 +63,7 @@ func TestWhoseMarksAStartFinds(t *testing.T) {
 	// The outbox waits for the repair of the record, and the others start.
 	_, err = bucket.Put(ctx, parking.MappingKey("app", "public.outbox"), []byte("{"))
 	s.must(err)
-	s.must(recordTakeover(ctx, r, slotlock.None, outbox, nil))
+	s.must(recordTakeover(ctx, r, slotlock.None, outbox, nil, r.Earlier().Added(nil)))
 	if got, _ := r.Records().Takeover(ctx, outbox); got.Recorded {
 		t.Errorf("with a damaged record of the mapping, %+v is recorded", got)
 	}

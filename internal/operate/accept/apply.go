@@ -35,7 +35,10 @@ func (a *Acceptance) Apply(ctx context.Context) error {
 
 // ApplyToRestore is Apply for a recovery. The gap also covers what the streams have lost. lock comes from Lock.
 func (a *Acceptance) ApplyToRestore(ctx context.Context, lock *slotlock.Lock) error {
-	return errorpolicy.ToExit(a.apply(ctx, lock, a.whole))
+	if err := a.apply(ctx, lock, a.whole); err != nil {
+		return errorpolicy.ToExit(err)
+	}
+	return errorpolicy.ToExit(a.recordOwnMarks(ctx))
 }
 
 // apply records a gap, which may be nil, and then writes what lets a bridge start. With a slot and no findings, it does neither.

@@ -88,7 +88,11 @@ func (a *Acceptance) findPolledGap(ctx context.Context) error {
 			a.addLoss(sc.Name, missing.Loss{Whole: true})
 			a.diverges(incident.StreamLost.Incident(sc.Name + " does not exist" + a.ifNeverStarted()))
 		case len(a.undecidedIn(sc.Name)) > 0:
-			a.addLoss(sc.Name, missing.Loss{Whole: true})
+			loss := missing.Loss{Whole: true}
+			if !noRecords && state.First > 1 { // the expired messages of its other outboxes are not lost
+				loss = missing.Loss{Since: state.LastAt}
+			}
+			a.addLoss(sc.Name, loss)
 			a.diverges(incident.LossIn(sc.Name, earlier.DescribeUndecided(a.undecidedIn(sc.Name))))
 		case traced != nil && traced.Losses[sc.Name] != (missing.Loss{}):
 			a.addLoss(sc.Name, traced.Losses[sc.Name])

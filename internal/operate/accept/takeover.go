@@ -49,8 +49,19 @@ func (a *Acceptance) ifNeverStarted() string {
 	return neverStarted
 }
 
-// recordTakeovers records that another relay has marked the rows of the undecided outboxes. The first start reads those rows again, so that
-// relay may still be running.
+// recordOwnMarks records that this source has marked the rows of the undecided outboxes. Their gap must be open, because a bridge that waits
+// for the decision goes on at once.
+func (a *Acceptance) recordOwnMarks(ctx context.Context) error {
+	for _, o := range a.undecided {
+		if err := a.store().Under(slotlock.None).RecordNoTakeover(ctx, o); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// recordTakeovers records that another relay has marked the rows of the undecided outboxes. The first start of a source reads those rows
+// again, so that relay may still be running.
 func (a *Acceptance) recordTakeovers(ctx context.Context) error {
 	if len(a.undecided) == 0 {
 		return nil

@@ -161,7 +161,7 @@ func (s *System) Start(t testing.TB) *testkit.Process {
 	return p
 }
 
-// AcceptTakeover confirms that another relay has marked rows, which polling needs before its first start. Otherwise it changes nothing.
+// AcceptTakeover confirms that another relay has marked rows, which polling needs before it begins with their outbox. Otherwise it changes nothing.
 func (s *System) AcceptTakeover(t testing.TB) {
 	t.Helper()
 	if !s.Mode.Polls() {

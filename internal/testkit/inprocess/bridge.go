@@ -84,6 +84,16 @@ func (h logHook) WithAttrs(attrs []slog.Attr) slog.Handler {
 // StandsBy reports whether another instance holds the slot.
 func (b *Bridge) StandsBy() bool { return b.relay.Status().Bridge.Role == "standby" }
 
+// Restriction returns the reason of the restriction with a name, or "" if the bridge does not report it.
+func (b *Bridge) Restriction(name string) string {
+	for _, p := range b.relay.Status().Bridge.Degraded {
+		if p.What == name {
+			return p.Why
+		}
+	}
+	return ""
+}
+
 // End stops the bridge and returns its error.
 func (b *Bridge) End(t *testing.T) error {
 	t.Helper()
