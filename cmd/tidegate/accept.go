@@ -31,7 +31,8 @@ func newAcceptCmd(s *settings) *cobra.Command {
 			"out, you still need tidegate recover.\n" +
 			"\n" +
 			"With source.kind: poll there is no checkpoint, and --yes lets the bridge publish to a stream that was recreated or restored.\n" +
-			"Before the first start, it also confirms a takeover: the rows that are marked as published are then taken for another relay's.",
+			"Before an outbox is first polled, it confirms a takeover: the rows that are marked as published are then taken for another relay's.\n" +
+			"After a failover, it ends the warning about events whose rows PostgreSQL has lost. For these two, the bridge may keep running.",
 		Args: noArgs,
 	}
 
@@ -94,6 +95,12 @@ func printAcceptance(out *screen.Screen, a *accept.Acceptance, list, accepted bo
 		return
 	case accepted && a.IsTakeover():
 		out.Verdict(screen.Good, "", "Accepted the takeover: the marked rows count as another relay's, and are not published.")
+	case accepted && a.IsOnlyUndone():
+		out.Verdict(screen.Doubtful, "", "Accepted the loss below, so the bridge no longer warns. The events stay in their streams.")
+	case a.IsOnlyUndone():
+		out.Verdict(screen.Bad, "", "PostgreSQL has lost transactions whose events are published. Nothing was changed.")
+	case a.IsTakeover():
+		out.Verdict(screen.Bad, "", "Nothing shows who has marked the rows below, so their outbox is not polled. Nothing was changed.")
 	case accepted:
 		out.Verdict(screen.Doubtful, "", "Accepted the loss below, so the bridge can start again. No missing row was published.")
 	default:
@@ -113,7 +120,7 @@ func printAcceptance(out *screen.Screen, a *accept.Acceptance, list, accepted bo
 	if a.KeepsNoRows {
 		out.Say("Lost events cannot be published again, because no outbox keeps its rows.")
 	}
-	if accepted {
+	if accepted && !a.IsOnlyUndone() {
 		out.Next(afterAcceptance(a))
 	}
 }
@@ -122,6 +129,9 @@ func printAcceptance(out *screen.Screen, a *accept.Acceptance, list, accepted bo
 func beforeAcceptance(a *accept.Acceptance) string {
 	if a.IsTakeover() {
 		return "tidegate accept --yes if another relay has published these rows; tidegate recover --yes if tidegate has"
+	}
+	if a.IsOnlyUndone() {
+		return "write these transactions again, or undo their effects in the consumers; then tidegate accept --yes ends the warning"
 	}
 	acceptingIsEnough := a.KeepsNoRows && a.NoSlot == nil && a.Gap() == ""
 	if acceptingIsEnough {
@@ -138,7 +148,7 @@ func afterAcceptance(a *accept.Acceptance) string {
 	case a.KeepsNoRows && a.Gap() != "":
 		return "tidegate recover --yes closes the gap; then start the bridge"
 	case a.IsTakeover():
-		return "tidegate run"
+		return "tidegate run, unless the bridge is running"
 	case a.KeepsNoRows:
 		return "start the bridge"
 	}
@@ -163,13 +173,17 @@ func printEvents(out *screen.Screen, events []history.Event, all bool) {
 	if !all {
 		shown = events[:min(len(events), shownEvents)]
 	}
+	columns := []string{"STREAM", "SEQUENCE", "SUBJECT", "ID"}
+	if events[0].Position != "" { // a polled row has neither
+		columns = append(columns, "POSITION", "COMMITTED AT")
+	}
 	var table [][]string
 	for _, e := range shown {
 		table = append(table, []string{
 			e.Stream, strconv.FormatUint(e.Seq, 10), screen.Printable(e.Subject), screen.Printable(e.MsgID), fmt.Sprint(e.Position), e.CommittedAt.UTC().Format(time.RFC3339),
-		})
+		}[:len(columns)])
 	}
-	out.Table([]string{"STREAM", "SEQUENCE", "SUBJECT", "ID", "POSITION", "COMMITTED AT"}, table)
+	out.Table(columns, table)
 	if len(shown) < len(events) {
 		out.Say("… and %d more: tidegate accept --list", len(events)-len(shown))
 	}

@@ -47,6 +47,7 @@ var reports = map[string]report{
 	health.ProblemOutbox:     {title: "An outbox is stopped, so its rows wait", kind: RowsWait, hint: asShown, needsWhy: true},
 	health.ProblemForeign:    {title: "An outbox is stopped, because a foreign table of it reads partitions", kind: RowsWait},
 	health.ProblemMark:       {title: "An outbox is stopped, because the column of its mark was replaced", kind: RowsWait, hint: asShown, needsWhy: true},
+	health.ProblemExtra:      {title: "PostgreSQL has lost transactions whose events are published", hint: records.UndoneHint},
 	health.ProblemDropped:    {title: "An outbox was dropped, and is still configured", hint: asShown, needsWhy: true},
 	health.ProblemFeatures:   {title: "The feature table of an outbox is missing", hint: asShown, needsWhy: true},
 	health.ProblemStale:      {title: "Events are not published as they were committed", kind: Stale, hint: records.StaleHint},

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/event"
 )
 
 // MarkedRow is a row that is marked as published.
@@ -52,6 +53,27 @@ func LastMarked(ctx context.Context, tx pgx.Tx, t *Table, k Takeover, belowXID u
 		err = read("true", t.order.lastFirst())
 	}
 	return rows, err
+}
+
+// RowMark tells whether the row with a key is marked as published.
+type RowMark struct {
+	Key  string
+	Done bool
+}
+
+// MarksOf returns the rows that have one of some ids, by id. It waits a second for a lock, and reads for ten at most.
+func MarksOf(ctx context.Context, conn *pgx.Conn, t *Table, ids []string) (map[string][]RowMark, error) {
+	all := map[string][]RowMark{}
+	sql := "SELECT " + t.Key() + ", (" + t.Done() + ") IS TRUE" + t.From() + " WHERE " + t.IDIn(ids)
+	err := Reading(ctx, conn, func(tx pgx.Tx) error {
+		return Rows(ctx, tx, sql, nil, func(row decoder.Tuple) error {
+			key := string(t.Binding.AppendKey(nil, row[0].Data, row[1].Data))
+			id := event.KeyID(key)
+			all[id] = append(all[id], RowMark{key, string(row[2].Data) == "t"})
+			return nil
+		})
+	}, "lock_timeout = 1s", "statement_timeout = 10s", "jit = off")
+	return all, err
 }
 
 const noTime = "NULL::timestamptz"

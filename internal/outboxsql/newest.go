@@ -14,8 +14,8 @@ import (
 // Activity is what the server's statistics and catalog say about a table with its partitions.
 type Activity struct {
 	Bytes int64
-	// Updates counts the rows that were updated since the statistics were reset.
-	Updates int64
+	// Updates and Deletes count the rows that were updated and deleted since the statistics were reset.
+	Updates, Deletes int64
 	// Dead counts the rows that wait for vacuum.
 	Dead        int64
 	Partitioned bool
@@ -41,13 +41,13 @@ func (a *Activity) Queue(batch *pgx.Batch, table string) {
 }
 
 func activitySQL() string {
-	return `SELECT ` + bytesSQL + `, sum(pg_stat_get_tuples_updated(id))::bigint, sum(pg_stat_get_dead_tuples(id))::bigint,
+	return `SELECT ` + bytesSQL + `, sum(pg_stat_get_tuples_updated(id))::bigint, sum(pg_stat_get_tuples_deleted(id))::bigint, sum(pg_stat_get_dead_tuples(id))::bigint,
 		(SELECT relkind = 'p' FROM pg_class WHERE oid = $1::text::regclass), clock_timestamp()
 		FROM (` + pgcatalog.Parts("$1::text::regclass") + ") AS part"
 }
 
 func (a *Activity) scan(row pgx.Row, table string) error {
-	if err := row.Scan(&a.Bytes, &a.Updates, &a.Dead, &a.Partitioned, &a.At); err != nil {
+	if err := row.Scan(&a.Bytes, &a.Updates, &a.Deletes, &a.Dead, &a.Partitioned, &a.At); err != nil {
 		return fmt.Errorf("read size of %s: %w", table, err)
 	}
 	return nil

@@ -9,6 +9,10 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
+// UndoneHint tells an operator what to do about events whose rows PostgreSQL has lost.
+const UndoneHint = "tidegate accept --list lists them. Write their transactions again, or undo their effects in the consumers. " +
+	"Then tidegate accept --yes ends this warning"
+
 // PolledWith returns the setting outboxes[].published with which a table was last polled. Its Column is "" if rows were not marked, or if
 // nothing is recorded.
 func (s Store) PolledWith(ctx context.Context, table string) (outboxsql.PublishedColumn, error) {

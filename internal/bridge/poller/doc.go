@@ -27,6 +27,7 @@
 //	chores          the first worker's goroutine: what an instance does only once, and when it has last done it
 //	  requests      the open requests of commands
 //	rollbackSearch  a goroutine of its own: the last marked rows, which it looks for in the streams
+//	undoneSearch    the same goroutine, afterwards: the last events, which it looks for in the tables
 //
 // The chores and the requests know their worker only as a firstWorker. The workers share what the session holds, and the Resources of the
 // instance. An error that ends a session stops all workers, and a new session begins unless the error is permanent.

@@ -12,6 +12,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -32,7 +33,9 @@ type mappingRecord struct {
 	// records are compared by Mapping, and a longer text would count as another mapping.
 	Mark polled.SeenMark `json:"mark,omitzero"`
 	// Features identifies the feature table: see followFeatureTable. It is kept when Mapping changes.
-	Features         seenFeatures `json:"features,omitzero"`
+	Features seenFeatures `json:"features,omitzero"`
+	// Undone describes the events whose rows PostgreSQL has lost. It is kept when Mapping changes.
+	Undone           undoneRecord `json:"undone,omitzero"`
 	kvrecord.Version `json:"-"`
 }
 
@@ -52,6 +55,8 @@ type agreement struct {
 	// seenFeatures is the same for the feature table. featuresAt is when followFeatureTable last looked at that.
 	seenFeatures seenFeatures
 	featuresAt   time.Time
+	// seenUndone is what the record said about undone events when this worker last read it.
+	seenUndone undoneRecord
 }
 
 // answerWithin, plus twice poll.max_delay, is how long instances with the recorded mapping have to clear Asked. After that they count
@@ -63,7 +68,11 @@ const answerWithin = 3 * time.Second
 const agreeEvery = answerWithin / 2
 
 func (t *table) mappingKey() kvrecord.Record[mappingRecord] {
-	return records.MappingRecord[mappingRecord](t.res.Config.Source.Name, t.Table.Name)
+	return mappingKeyOf(t.res.Source, t.Outbox)
+}
+
+func mappingKeyOf(src *source.Source, o *source.Outbox) kvrecord.Record[mappingRecord] {
+	return records.MappingRecord[mappingRecord](src.Config.Source.Name, o.Table.Name)
 }
 
 // getMapping reads the mapping record, and sets t.agreed to whether it has this worker's mapping. Revision is 0 if there is no record.
@@ -71,7 +80,10 @@ func (t *table) getMapping(ctx context.Context) (mappingRecord, error) {
 	r, version, err := readKey(ctx, t.res.Conn, t.mappingKey())
 	r.Version = version
 	t.agreed = r.Mapping == t.mapping
-	t.seenMark, t.seenFeatures = r.Mark, r.Features
+	t.seenMark, t.seenFeatures, t.seenUndone = r.Mark, r.Features, r.Undone
+	if err == nil {
+		t.showUndone()
+	}
 	return r, err
 }
 
@@ -181,7 +193,7 @@ func (t *table) defendMapping(ctx context.Context) (r mappingRecord, differs boo
 		t.adopted.agreedAt.Store(new(t.checkedAt))
 		return r, false, nil
 	case t.agreed, r.Revision == 0 && t.hasOriginalMapping():
-		return r, false, t.putMapping(ctx, &mappingRecord{Mapping: t.mapping, Mark: r.Mark, Features: r.Features, Version: r.Version})
+		return r, false, t.putMapping(ctx, &mappingRecord{Mapping: t.mapping, Mark: r.Mark, Features: r.Features, Undone: r.Undone, Version: r.Version})
 	}
 	return r, true, nil
 }

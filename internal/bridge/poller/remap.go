@@ -37,7 +37,7 @@ func (c *chores) replaceMapping(ctx context.Context, t *table, over kvrecord.Ver
 	if parts, err := t.lockAll(ctx); err != nil || len(parts) < partitions {
 		return err
 	}
-	r := mappingRecord{Mark: t.seenMark, Features: t.seenFeatures, Version: over}
+	r := mappingRecord{Mark: t.seenMark, Features: t.seenFeatures, Undone: t.seenUndone, Version: over}
 	if err := t.putMapping(ctx, &r); err != nil {
 		return err
 	}

@@ -2,7 +2,6 @@ package poller
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -32,26 +31,32 @@ const (
 	rollbackHeadStart = time.Second
 	// rollbackLimit is how long the search may go on beside the workers.
 	rollbackLimit = time.Minute
+	// aloneLimit is how long the workers wait for an undoneSearch that cannot run beside them: see Starter.searchWasCut.
+	aloneLimit = 10 * time.Second
 )
 
-// searchRollback opens a gap if NATS has gone back. It returns after rollbackHeadStart at the latest, and the search then goes on until stop
-// is called. Streams.Load must have been called, and no worker may be running.
+// searchRollback opens a gap if NATS has gone back, and makes the undoneSearch if PostgreSQL may have. It waits for rollbackHeadStart, and the
+// searches then go on until stop is called. Streams.Load must have been called, and no worker may be running.
 func (s *Starter) searchRollback(ctx context.Context, lock *slotlock.Lock, found survey) (stop func()) {
 	// A first start reads other traces, and a command compares by itself.
 	needless := found.neverPolled || s.res.ForCommand || len(s.res.Source.Kept()) == 0
 	if needless || s.searchWasCut {
 		s.searchWasCut = false
+		s.undone.run(ctx, s.res, lock, aloneLimit)
 		return func() {}
 	}
 	search := rollbackSearch{res: s.res, store: s.res.Records().Under(lock), streams: s.streams.forSearch()}
 
-	limited, cancel := context.WithTimeout(ctx, rollbackLimit)
+	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		if err := search.run(limited, found.readable(s.res.Source.Kept())); err != nil && !errors.Is(limited.Err(), context.Canceled) {
+		limited, end := context.WithTimeout(ctx, rollbackLimit)
+		defer end()
+		if err := search.run(limited, found.readable(s.res.Source.Kept())); err != nil && ctx.Err() == nil {
 			search.warn(err)
 		}
+		s.undone.run(ctx, s.res, lock, rollbackLimit)
 	}()
 	select {
 	case <-done:
@@ -223,8 +228,7 @@ func (s *rollbackSearch) readClocks(ctx context.Context, sql *pgx.Conn) (nextXID
 
 // readRowsOf is readRows for one outbox. moved is when that got its stream or its message ids, or zero.
 func (s *rollbackSearch) readRowsOf(ctx context.Context, sql *pgx.Conn, o *source.Outbox, t *outboxsql.Table, moved time.Time, nextXID uint64) error {
-	name := s.res.Config.Source.Name
-	record := records.MappingRecord[mappingRecord](name, t.Name)
+	record := mappingKeyOf(s.res.Source, o)
 	entry, err := kvrecord.Get(ctx, s.res.Conn, record.Key)
 	if err != nil {
 		return err

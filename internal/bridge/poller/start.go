@@ -39,6 +39,7 @@ type Starter struct {
 	// searchWasCut is set if a session has ended while searchRollback was running. The search may have held the role's last connection, so
 	// the next session goes without it.
 	searchWasCut bool
+	undone       undoneSearch
 }
 
 // NewStarter returns a starter. Nothing is connected yet.
@@ -131,6 +132,9 @@ func (s *Starter) runPoller(ctx context.Context, lock *slotlock.Lock, cp *publis
 		return err
 	}
 	if err := s.res.ShowGap(ctx, lock); err != nil {
+		return err
+	}
+	if err := s.undone.plan(ctx, s.res); err != nil {
 		return err
 	}
 	stopSearch := s.searchRollback(ctx, lock, found)

@@ -47,6 +47,7 @@ type Acceptance struct {
 	doubted     []*source.Outbox    // outboxes for which no transaction id shows what the slot has sent
 	replaced    bool                // the checkpoint is of another database, as after an upgrade or the restore of a dump
 	lostRecords *poller.LostRecords // of a polling source; otherwise nil
+	undone      []poller.Undone     // of a polling source
 	undecided   []*source.Outbox    // polled outboxes whose marks Apply takes for another relay's, and ApplyToRestore for our own
 }
 

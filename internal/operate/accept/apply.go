@@ -85,6 +85,9 @@ func (a *Acceptance) applyPolled(ctx context.Context, lock *slotlock.Lock, gap *
 	if err := a.recordGap(ctx, lock, gap); err != nil {
 		return err
 	}
+	if err := a.acceptUndone(ctx); err != nil {
+		return err
+	}
 	return errorpolicy.FromNATS(a.lostRecords.Remove(ctx, a.conn))
 }
 

@@ -44,6 +44,9 @@ func (a *Acceptance) readPolled(ctx context.Context) (err error) {
 		a.Findings = append(a.Findings, history.Finding{What: lost.Error(), Lost: cost, Purged: purged})
 		a.diverges(incident.LossIn(lost.Stream, lost.Reason))
 	}
+	if err := a.findPolledUndone(ctx); err != nil {
+		return err
+	}
 	if err := a.findUndecided(ctx); err != nil {
 		return err
 	}

@@ -18,7 +18,7 @@ const (
 )
 
 // The names of restrictions, which need attention although the bridge publishes. docs/alerts.md explains each. ProblemMapping, ProblemLock,
-// ProblemOutbox, ProblemDropped, ProblemFeatures, ProblemForeign, ProblemMark, ProblemStale, ProblemGeometry and ProblemCopy may be followed by a space and the table or copy that they concern, and ProblemRecord is
+// ProblemOutbox, ProblemDropped, ProblemFeatures, ProblemForeign, ProblemMark, ProblemExtra, ProblemStale, ProblemGeometry and ProblemCopy may be followed by a space and the table or copy that they concern, and ProblemRecord is
 // followed by its key.
 const (
 	ProblemGap        = "gap"
@@ -33,6 +33,7 @@ const (
 	ProblemFeatures   = "features" // the table of an outbox's features was dropped or, with a slot, renamed
 	ProblemForeign    = "foreign"
 	ProblemMark       = "mark"    // the mark of a polled outbox is a new column, without the marks or the privilege of the former one
+	ProblemExtra      = "extra"   // a failover or a restore has undone rows of a polled outbox whose events are published
 	ProblemStale      = "stale"   // a row was updated by the transaction that inserted it, which a slot does not see
 	ProblemUntried    = "untried" // the permissions deny a subject that NATS may map like its neighbours, and that has had no event yet
 	ProblemRecord     = "record"
