@@ -14,6 +14,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
+	"github.com/tidegate-cdc/tidegate/internal/accounting/repair"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/verify"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/config"
@@ -171,7 +172,7 @@ func (f *verifyFlags) verify(ctx context.Context, cmd *cobra.Command, v *verify.
 	r, err := f.show(cmd, window, func(o verify.Options) (*verify.Repaired, error) {
 		o.Failures = &f.failures
 		if f.repair {
-			return v.Repair(ctx, verify.RepairOptions{Options: o, Unordered: f.unordered, Late: f.late, Rate: f.rate, OnPublished: f.showPublished})
+			return v.Repair(ctx, repair.Chosen, verify.RepairOptions{Options: o, Unordered: f.unordered, Late: f.late, Rate: f.rate, OnPublished: f.showPublished})
 		}
 		return compared(v.Verify(ctx, o))
 	})

@@ -16,6 +16,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
+	"github.com/tidegate-cdc/tidegate/internal/accounting/repair"
 	"github.com/tidegate-cdc/tidegate/internal/accounting/selfcheck"
 	"github.com/tidegate-cdc/tidegate/internal/accounting/tally"
 	"github.com/tidegate-cdc/tidegate/internal/accounting/unsent"
@@ -333,7 +334,7 @@ func TestARepairLeavesTheGapOpenForAnOutboxThatItCannotRead(t *testing.T) {
 		s.must(err)
 		defer v.Close()
 		o := verify.Options{Window: missing.Window{All: true}, Timeout: testkit.Patience(timeout), Failures: &failures}
-		repaired, err := v.Repair(t.Context(), verify.RepairOptions{Options: o, Late: event.LateRepair})
+		repaired, err := v.Repair(t.Context(), repair.Chosen, verify.RepairOptions{Options: o, Late: event.LateRepair})
 		s.must(err)
 		s.must(repaired.Close())
 	})

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/accounting/repair"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/verify"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
@@ -59,7 +60,7 @@ func TestARepairOfOneOutboxSettlesNoRowOfAnother(t *testing.T) {
 	s.must(err)
 	defer v.Close()
 	o := verify.Options{Window: missing.Window{All: true, Table: "public.outbox"}, Timeout: testkit.Patience(timeout)}
-	repaired, err := v.Repair(t.Context(), verify.RepairOptions{Options: o, Late: event.LateRepair})
+	repaired, err := v.Repair(t.Context(), repair.Chosen, verify.RepairOptions{Options: o, Late: event.LateRepair})
 	s.must(err)
 	s.must(repaired.Close())
 	s.awaitFreeSlot()

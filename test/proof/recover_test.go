@@ -10,6 +10,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/tidegate-cdc/tidegate/internal/accounting/repair"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/verify"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/oldrows"
@@ -183,7 +184,7 @@ func TestAGapStaysOpenWhileRowsAreInDoubt(t *testing.T) {
 	s.must(err)
 	defer v.Close()
 	for _, window := range []missing.Window{{}, {All: true, Aggregate: "order/other"}} {
-		repaired, err := v.Repair(t.Context(), verify.RepairOptions{Options: verify.Options{Window: window, Timeout: testkit.Patience(timeout)}})
+		repaired, err := v.Repair(t.Context(), repair.Chosen, verify.RepairOptions{Options: verify.Options{Window: window, Timeout: testkit.Patience(timeout)}})
 		s.must(err)
 		s.must(repaired.Close())
 		s.awaitFreeSlot()

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/accounting/repair"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/verify"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/config"
@@ -31,7 +32,7 @@ func (s *scene) repairWith(cfg *config.Config, o verify.Options) error {
 	defer v.Close()
 
 	o.Timeout, o.AsIs = testkit.Patience(timeout), true
-	repaired, err := v.Repair(s.Context(), verify.RepairOptions{Options: o, Late: event.LateRepair})
+	repaired, err := v.Repair(s.Context(), repair.Chosen, verify.RepairOptions{Options: o, Late: event.LateRepair})
 	if err != nil {
 		return err
 	}

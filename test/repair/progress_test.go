@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/internal/accounting/repair"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/verify"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/config"
@@ -26,7 +27,7 @@ func TestProgressHasItsTotalFromTheStart(t *testing.T) {
 	}
 	defer v.Close()
 	var totals []int64
-	r, err := v.Repair(t.Context(), verify.RepairOptions{
+	r, err := v.Repair(t.Context(), repair.Chosen, verify.RepairOptions{
 		Options: verify.Options{Window: missing.Window{All: true}, Timeout: time.Minute}, Late: "repair", Rate: 20, // two requests
 		OnPublished: func(p verify.Published) { totals = append(totals, p.Total) },
 	})

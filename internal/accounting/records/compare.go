@@ -32,7 +32,9 @@ func (s Store) TablesAndStreams(ctx context.Context, outboxes []*source.Outbox, 
 	superseded := map[string]uint64{}
 	for _, o := range outboxes {
 		name := o.StreamName
-		if _, tried := streams[name]; !tried {
+		if o.Stream != nil { // a bridge has opened it
+			streams[name] = o.Stream
+		} else if _, tried := streams[name]; !tried {
 			streams[name], unopened[name] = s.conn.OpenStream(ctx, name, s.source.Subjects(name))
 		}
 		var side missing.TableAndStream

@@ -123,16 +123,6 @@ func (s Store) readGap(ctx context.Context) (*OpenGap, error) {
 	return &gap, nil
 }
 
-// WithOpenGap returns the gap that would be open if gap were recorded now: gap, widened by the source's open gap. It stores nothing.
-// open is the cause of the open gap, or "" if there is none.
-func (s Store) WithOpenGap(ctx context.Context, gap missing.Gap) (whole *missing.Gap, open missing.Cause, err error) {
-	stored, err := s.ReadGap(ctx)
-	if stored == nil {
-		return &gap, "", err
-	}
-	return gap.With(&stored.Gap), stored.Why, nil
-}
-
 // RecordGap opens a gap, or widens the open one. The bucket must exist.
 // It does not retry: the error wraps publish.ErrChanged if another process has written the record meanwhile.
 func (s Writer) RecordGap(ctx context.Context, gap *missing.Gap) error {

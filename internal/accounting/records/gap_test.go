@@ -67,8 +67,8 @@ func TestNewGapNeverReplacesOrNarrowsTheOpenOne(t *testing.T) {
 		s.put(gapKey, "")
 		c.open.Why, c.next.Why, c.want.Why = missing.SlotLost, missing.NATSLost, missing.NATSLost
 		s.must(s.RecordGap(t.Context(), &c.open))
-		if whole, open, err := s.WithOpenGap(t.Context(), c.next); open == "" || !reflect.DeepEqual(*whole, c.want) {
-			t.Errorf("%s: a replay would get %#v (open: %q, %v), want %#v", c.name, whole, open, err, c.want)
+		if whole := c.next.With(&s.gap().Gap); !reflect.DeepEqual(*whole, c.want) {
+			t.Errorf("%s: a replay would get %#v, want %#v", c.name, whole, c.want)
 		}
 		s.must(s.RecordGap(t.Context(), &c.next))
 		if got := s.gap().Gap; !reflect.DeepEqual(got, c.want) {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/accounting/repair"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
@@ -71,15 +72,9 @@ func (v *Verifier) FinishReplay(ctx context.Context, o RepairOptions) (done *Fin
 	if owed, err := v.OwesComparison(ctx); err != nil || !owed {
 		return nil, err
 	}
-	p, err := v.publisher(ctx, publisherOptions{atOnce: true, progress: o.Progress})
-	if err != nil {
-		return nil, err
-	}
-	defer func() { err = errors.Join(err, p.close()) }()
-
 	o.OnlyMissing = true
 	o.Late = event.LateReplay
-	r, err := v.publishMissing(ctx, purpose{publisher: p, afterReplay: true, needsSlot: true}, o)
+	r, err := v.Repair(ctx, repair.FinishReplay, o)
 	if errors.Is(err, errClosed) {
 		return nil, nil
 	}
@@ -88,9 +83,9 @@ func (v *Verifier) FinishReplay(ctx context.Context, o RepairOptions) (done *Fin
 	}
 	defer func() { err = errors.Join(err, r.Close()) }()
 
-	if n := r.After.Missing(); n > 0 { // a refused row that is parked is not missing
+	if !r.ClosedGap {
 		return nil, &exitcode.Error{
-			Code: exitcode.Found, Err: fmt.Errorf("finish the replay: the streams still lack %d of the older rows, so the gap stays open", n),
+			Code: exitcode.Found, Err: fmt.Errorf("finish the replay: the streams still lack %d of the older rows, so the gap stays open", r.After.Missing()),
 			Hint: "tidegate recover --yes publishes them, or shows why it cannot",
 		}
 	}
@@ -98,26 +93,21 @@ func (v *Verifier) FinishReplay(ctx context.Context, o RepairOptions) (done *Fin
 	for i := range r.After.Tables {
 		done.Compared += r.After.Tables[i].Rows
 	}
-	return done, errorpolicy.ToExit(v.store().Under(slotlock.None).CloseGap(ctx, r.firstGap))
+	return done, nil
 }
 
 // errClosed means that another process has made the comparison.
 var errClosed = errors.New("the gap is closed")
 
-// compareOlder selects the rows that the replay would have, had it compared them first.
-func (v *verifying) compareOlder(ctx context.Context, c missing.Comparison) (*missing.Found, error) {
-	if v.gap == nil {
-		return nil, errClosed
+// checkGap returns an error if the end of a replay finds another gap than its own, or none.
+func (v *verifying) checkGap() error {
+	switch {
+	case v.why.Purpose != repair.FinishReplay, v.gap.OnlyOwesComparison():
+		return nil
+	case v.gap == nil:
+		return errClosed
 	}
-	if !v.gap.OnlyOwesComparison() {
-		return nil, anotherIncident()
-	}
-	c.FromFirstMessage = true
-	c.NotBefore = v.gap.Until.Add(-missing.LookBack)
-	for i := range c.Sides {
-		c.Sides[i].Replay = true
-	}
-	return missing.Compare(ctx, c)
+	return anotherIncident()
 }
 
 // anotherIncident returns the error of a comparison that would find the rows of a new gap. They belong to the next replay.

@@ -8,11 +8,10 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
+	"github.com/tidegate-cdc/tidegate/internal/accounting/repair"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
-	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
-	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -24,9 +23,9 @@ type RepairOptions struct {
 	Late        string  // value of Tidegate-Late in the messages
 	Rate        float64 // rows a second at most; 0 is unlimited
 	OnPublished func(Published)
-	// Dismiss is for Restore: the rows that it does not publish are left out for good.
+	// Dismiss is for a recovery: the rows that it does not publish are left out for good.
 	Dismiss bool
-	// Replan is for Restore, if the plan has not compared all rows. It receives a comparison that counts the doubtful ones, before any is published.
+	// Replan is for repair.RecoverUncounted. It receives a comparison that counts the doubtful ones, before any is published.
 	Replan func(*missing.Found) error
 }
 
@@ -51,52 +50,73 @@ func (r *Repaired) Close() error {
 	return err
 }
 
-// Repair verifies, publishes the missing rows in their order, marked Tidegate-Late, and verifies again. It first waits for the
-// requests of an earlier command, whose rows would otherwise seem to be missing. Errors are *exitcode.Error.
-func (v *Verifier) Repair(ctx context.Context, o RepairOptions) (r *Repaired, err error) {
-	if err := v.Source.RequireKeptRows("repair"); err != nil {
-		return nil, err
+// Repair compares, publishes the missing rows in their order, marked Tidegate-Late, and compares again. It then records what
+// repair.Outcome allows. It first waits for the requests of an earlier command, whose rows would otherwise seem to be missing. Errors are
+// *exitcode.Error.
+func (v *Verifier) Repair(ctx context.Context, why repair.Purpose, o RepairOptions) (r *Repaired, err error) {
+	begin := publisherOptions{atOnce: why != repair.Chosen, progress: o.Progress}
+	if why == repair.Chosen {
+		if err := v.Source.RequireKeptRows("repair"); err != nil {
+			return nil, err
+		}
+		begin.check = func(sql *pgx.Conn) error { return v.checkRows(ctx, sql, o.Window, o.Unordered, true, o.Failures) }
 	}
-
-	check := func(sql *pgx.Conn) error { return v.checkRows(ctx, sql, o.Window, o.Unordered, true, o.Failures) }
-	p, err := v.publisher(ctx, publisherOptions{check: check, progress: o.Progress})
+	p, err := v.publisher(ctx, begin)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, p.close()) }()
 
-	if r, err = v.publishMissing(ctx, purpose{publisher: p, startsRepair: true}, o); err != nil {
+	first := step{Purpose: why, publisher: p}
+	switch why {
+	case repair.RecoverUncounted:
+		r, err = v.replanAndPublish(ctx, first, o)
+	case repair.CheckRecovery:
+		r, err = v.compareOnly(ctx, first, o.Options)
+	default:
+		r, err = v.publishMissing(ctx, first, o)
+	}
+	if err != nil {
 		return nil, err
 	}
-	if err := v.settle(ctx, r, excused{}); err != nil {
-		return nil, err
+
+	outcome := repair.Outcome{
+		Purpose: why, Window: o.Window, Open: r.firstGap, Partial: o.Failures.Any(), Dismiss: o.Dismiss,
+		Missing: r.After.Missing(), Refused: int64(len(r.Published.Refused)), LeftOut: r.After.LeftOut(),
 	}
-	if o.Failures.Any() || !v.endsGap(o.Window, r.After) { // the gap may concern an outbox that was left out
-		return r, nil
+	if why == repair.Chosen { // it is judged by its last comparison, which has also examined a gap that has opened meanwhile
+		outcome.Open = v.gap
 	}
-	dismiss := r.After.LeftOut() > 0
-	return v.closeRepaired(ctx, r, v.gap, dismiss)
+	if err := v.record(ctx, r, outcome); err != nil {
+		return nil, errors.Join(errorpolicy.ToExit(err), r.Close())
+	}
+	return r, nil
 }
 
-// endsGap reports whether a gap is open, and the repair of a window has done all that it is open for. after is the last comparison.
-func (v *Verifier) endsGap(w missing.Window, after *missing.Found) bool {
-	if v.gap == nil || after.Missing() > 0 {
-		return false
+// replanAndPublish compares all rows, and passes the result to o.Replan. If any row is missing or in doubt, a whole repair follows.
+func (v *Verifier) replanAndPublish(ctx context.Context, why step, o RepairOptions) (*Repaired, error) {
+	counting := o.Options
+	counting.Window.Doubtful = false // so the rows in doubt are counted apart, as left out
+	r, err := v.compareOnly(ctx, why, counting)
+	if err != nil {
+		return nil, err
 	}
-	if !w.IsOpenEnded() { // rows outside the window may still be missing
-		return false
+	if err := o.Replan(r.Before); err != nil {
+		return nil, errors.Join(err, r.Close())
 	}
-	skipsOlderRows := !w.Since.IsZero() || w.FromID != ""
-	if skipsOlderRows && v.gap.OnlyOwesComparison() { // the gap is open for just these rows
-		return false
+	if r.Before.Missing()+r.Before.LeftOut() == 0 {
+		return r, nil
 	}
-	// An operator who names the start of the window has decided about the rows in doubt before it.
-	return w.Bounded() || after.LeftOut() == 0
+
+	if err := r.Close(); err != nil {
+		return nil, err
+	}
+	return v.publishMissing(ctx, why, o)
 }
 
 // compareOnly is a repair that publishes nothing. It still needs why.publisher, because the comparison waits for a running bridge.
 // The result has its own temporary files, so it stays valid after the Memory is closed.
-func (v *Verifier) compareOnly(ctx context.Context, why purpose, o Options) (*Repaired, error) {
+func (v *Verifier) compareOnly(ctx context.Context, why step, o Options) (*Repaired, error) {
 	if o.Memory == nil {
 		o.Memory = &missing.Memory{}
 		defer o.Memory.Close()
@@ -106,7 +126,7 @@ func (v *Verifier) compareOnly(ctx context.Context, why purpose, o Options) (*Re
 }
 
 // publishMissing compares. If rows are missing, it publishes them and compares again.
-func (v *Verifier) publishMissing(ctx context.Context, why purpose, o RepairOptions) (*Repaired, error) {
+func (v *Verifier) publishMissing(ctx context.Context, why step, o RepairOptions) (*Repaired, error) {
 	if o.Memory == nil {
 		o.Memory = &missing.Memory{}
 		defer o.Memory.Close()
@@ -136,7 +156,7 @@ func (v *Verifier) publishMissing(ctx context.Context, why purpose, o RepairOpti
 
 	o.Each = nil // or the caller would see findings twice
 	o.Recent = false
-	why.startsRepair = false
+	why.isSecond = true
 	if r.After, err = v.verifyFor(ctx, why, o.Options); err != nil {
 		return nil, errors.Join(err, r.Before.Close())
 	}
@@ -144,65 +164,12 @@ func (v *Verifier) publishMissing(ctx context.Context, why purpose, o RepairOpti
 }
 
 // beginRepair makes the first comparison, which also stands for the second until there is one.
-func (v *Verifier) beginRepair(ctx context.Context, why purpose, o Options) (*Repaired, error) {
+func (v *Verifier) beginRepair(ctx context.Context, why step, o Options) (*Repaired, error) {
 	found, err := v.verifyFor(ctx, why, o)
 	if err != nil {
 		return nil, err
 	}
 	return &Repaired{Before: found, After: found, firstGap: v.gap, settlements: v.settlements}, nil
-}
-
-// excused says which rows of the boundaries count as settled even without a message. Package unsent explains these kinds of rows.
-type excused struct {
-	unsent   bool // rows that are known not to have been sent, and that a recovery has now published or dismissed
-	unproven bool // rows whose fate is unknown, and about which an operator has decided
-}
-
-// settle removes from the boundaries the rows that are stored now, or excused. After an error, r is closed.
-func (v *Verifier) settle(ctx context.Context, r *Repaired, excused excused) error {
-	after := map[string]*missing.Counts{}
-	var compared []*source.Outbox
-	for i := range r.After.Tables {
-		counts := &r.After.Tables[i]
-		after[counts.Table] = counts
-		compared = append(compared, v.Source.Outbox(counts.Table))
-	}
-	if _, err := v.lostOf(ctx, compared, true); err != nil { // losses are saved first, because a settlement forgets the rows that are deleted
-		return errors.Join(errorpolicy.ToExit(err), r.Close())
-	}
-
-	for i, s := range r.settlements {
-		left := after[r.Before.Tables[i].Table]
-		if left == nil { // the second comparison has failed for it
-			continue
-		}
-		s.Unsent = excused.unsent || left.Unsent == 0
-		s.Unproven = excused.unproven || left.Unproven == 0
-		s.Skipped = excused.unproven
-		if err := v.store().Under(slotlock.None).Settle(ctx, v.Source.Outbox(left.Table), s); err != nil {
-			return errors.Join(errorpolicy.ToExit(err), r.Close())
-		}
-	}
-	return nil
-}
-
-// closeRepaired closes a gap, and notes that in r. With dismiss, it also records that the rows which were left out are not expected
-// any more; the gap may then be nil. After an error, r is closed.
-func (v *Verifier) closeRepaired(ctx context.Context, r *Repaired, gap *records.OpenGap, dismiss bool) (_ *Repaired, err error) {
-	if dismiss {
-		err = v.store().Under(slotlock.None).RecordDismissal(ctx, r.Before.At, gap)
-	} else {
-		err = v.store().Under(slotlock.None).CloseGap(ctx, gap)
-	}
-	if err != nil {
-		return nil, errors.Join(errorpolicy.ToExit(err), r.Close())
-	}
-
-	if gap != nil {
-		v.gap = nil
-		r.ClosedGap = true
-	}
-	return r, nil
 }
 
 // endsOf returns, by table, up to where a comparison has read its stream.

@@ -161,3 +161,16 @@ func (j *job) awaitRequest(ctx context.Context) error {
 	}
 	return nil
 }
+
+// RequestCopies asks for a copy of each published table. The bridge begins them when it runs.
+func (v *Verifier) RequestCopies(ctx context.Context) error {
+	if err := v.dialNATS(ctx); err != nil {
+		return err
+	}
+	for _, name := range v.Source.TableNames() {
+		if _, err := parking.AskCopy(ctx, v.conn, v.sourceName(), name, nil); err != nil {
+			return errorpolicy.FromNATS(err)
+		}
+	}
+	return nil
+}

@@ -22,7 +22,7 @@ const verifyEvery = 100 * time.Millisecond
 var ErrNoBridge = errors.New("no bridge holds it")
 
 // wait returns when the slot is confirmed up to an LSN. A slot that is lost or missing never gets there, so wait returns at once:
-// rows that the stream does not have by then are missing. With needsSlot, such a slot is an error instead. It also fails after Options.Timeout,
+// rows that the stream does not have by then are missing. If the purpose needs the slot, that is an error. It also fails after Options.Timeout,
 // if the bridge cannot go on, and with ErrNoBridge if no bridge works on the slot, unless a repair can start one.
 func (v *verifying) wait(ctx context.Context, upto decoder.LSN) error {
 	began := time.Now()
@@ -37,7 +37,7 @@ func (v *verifying) wait(ctx context.Context, upto decoder.LSN) error {
 
 		now := time.Now()
 		gone := srv.Slot == nil || srv.Slot.Lost()
-		if gone && v.why.needsSlot {
+		if gone && v.why.NeedsSlot() {
 			return anotherIncident()
 		}
 		if gone || srv.Slot.Confirmed >= upto {

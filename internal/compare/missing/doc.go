@@ -50,5 +50,5 @@
 // also belongs in Window.IsOpenEnded, or a partial repair would close a gap. If SQL cannot always test it, follow filter.aggregate.
 //
 // A new rule for which rows are expected is a case in selectRows. Add what it must know to facts, and a line to TestSelection. Check
-// rowsAtRisk and needsFirstRows too, which depend on the kind. Package verify decides whether a result closes a gap.
+// rowsAtRisk and needsFirstRows too, which depend on the kind. Package repair decides whether a result closes a gap.
 package missing

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/internal/accounting/repair"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/verify"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
@@ -133,7 +134,7 @@ func (s *featureEnv) repair(t *testing.T) int64 {
 		t.Fatal(err)
 	}
 	defer v.Close()
-	r, err := v.Repair(t.Context(), verify.RepairOptions{
+	r, err := v.Repair(t.Context(), repair.Chosen, verify.RepairOptions{
 		Options: verify.Options{Window: missing.Window{All: true}, Timeout: time.Minute}, Late: "repair",
 	})
 	if err != nil {

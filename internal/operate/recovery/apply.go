@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/accounting/repair"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/verify"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/oldrows"
@@ -84,11 +85,11 @@ func (r *Recovery) carryOut(ctx context.Context, done *Result) (again bool, err 
 			err = r.replay(ctx, done)
 		case incident.Repair:
 			if err = r.requestCopies(ctx); err == nil {
-				err = r.restore(ctx, done, false)
+				err = r.restore(ctx, done, repair.Recover)
 			}
 		case incident.Verify:
 			if r.Has(incident.Replay) { // a repair has compared already
-				err = r.restore(ctx, done, !r.State.OnlyGap && !r.State.KeepsSlot)
+				err = r.restore(ctx, done, r.afterReplay())
 			}
 		case incident.DismissDeleted:
 			err = r.dismissDeleted(ctx)
@@ -192,10 +193,17 @@ func (r *Recovery) replay(ctx context.Context, done *Result) error {
 	return ctx.Err()
 }
 
-// restore publishes the missing rows, compares, and closes the gap unless refused rows are still missing. replayed means that a replay has covered
-// all rows, so that only the comparison is left. If the plan has not compared all rows, restore first completes it with replan. State.OnlyGap
+// afterReplay returns what is left to do after a replay.
+func (r *Recovery) afterReplay() repair.Purpose {
+	if r.State.KeepsSlot {
+		return repair.Recover
+	}
+	return repair.CheckRecovery
+}
+
+// restore makes the last repair. If the plan has not compared all rows, that repair first completes it with replan. State.OnlyGap
 // implies that replay has run.
-func (r *Recovery) restore(ctx context.Context, done *Result, replayed bool) error {
+func (r *Recovery) restore(ctx context.Context, done *Result, why repair.Purpose) error {
 	o := verify.RepairOptions{
 		Options: r.comparison(!r.o.Dismiss), Late: event.LateRepair, Rate: r.o.Rate, Dismiss: r.o.Dismiss,
 		OnPublished: func(p verify.Published) {
@@ -207,13 +215,14 @@ func (r *Recovery) restore(ctx context.Context, done *Result, replayed bool) err
 	}
 	gapCameFirst := r.State.OnlyGap && !r.State.KeepsSlot
 	if r.State.OnlyGap || !r.State.Counted {
+		why = repair.RecoverUncounted
 		o.Replan = func(found *missing.Found) error {
 			r.replan(found, gapCameFirst)
 			return r.requestCopies(ctx)
 		}
 	}
 
-	repaired, err := r.verifier.Restore(ctx, o, replayed)
+	repaired, err := r.verifier.Repair(ctx, why, o)
 	if err != nil {
 		return err
 	}
@@ -222,8 +231,8 @@ func (r *Recovery) restore(ctx context.Context, done *Result, replayed bool) err
 	// The gap's rows are no longer selected, so that none is published again. If some have no message, the result must say so.
 	if gapCameFirst && len(done.Refused) == 0 && r.replayLeftRows(repaired.After) {
 		_ = repaired.Close() // only its counts were needed
-		o.Gap, o.Replan = r.lastReplay.Gap, nil
-		if repaired, err = r.verifier.Restore(ctx, o, true); err != nil {
+		o.Gap = r.lastReplay.Gap
+		if repaired, err = r.verifier.Repair(ctx, repair.CheckRecovery, o); err != nil {
 			return err
 		}
 	}

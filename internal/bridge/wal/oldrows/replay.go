@@ -10,7 +10,9 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
+	"github.com/tidegate-cdc/tidegate/internal/accounting/repair"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
+	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
@@ -55,19 +57,17 @@ func (r *ReplayOptions) CopyMissing(ctx context.Context, s *pipeline.Session, fr
 		}
 		defer source.CloseSQL(ctx, now)
 
-		gap, open, err := records.Of(s.Resources.Source, s.Resources.Conn).WithOpenGap(ctx, records.LostSlotGap(&left, s.Horizon()))
+		facts, err := r.readFacts(ctx, s, &left)
 		if err != nil {
 			return err
 		}
-		c, err := r.comparison(ctx, s, &left)
-		if err != nil {
-			return err
-		}
-		c.Tx, c.Now, c.Upto, c.Gap = tx, now, from.ConsistentPoint, gap
+		scope := repair.Scope{Window: r.Window, OnlyMissing: true, Memory: r.Memory, Recent: true, Progress: r.report(s)}
+		c := repair.NewComparison(s.Resources.Source, repair.Replay, scope, facts)
+		c.Tx, c.Now, c.Upto = tx, now, from.ConsistentPoint
+		gap := c.Gap
 
-		resumes := open == missing.NotCompared && r.Window.IsUnrestricted()
-		otherGap := open != "" && !resumes
-		found, onlyGap, err := r.compare(ctx, s, *c, otherGap)
+		outcome := repair.Outcome{Purpose: repair.Replay, Window: r.Window, Open: facts.Open}
+		found, onlyGap, err := r.compare(ctx, s, c, outcome.HasOtherGap())
 		if errors.As(err, new(*pgconn.PgError)) { // such as a rewritten table, after which the start is tried again
 			warnIfRewritten(s.Log, err)
 			return err
@@ -89,8 +89,8 @@ func (r *ReplayOptions) CopyMissing(ctx context.Context, s *pipeline.Session, fr
 		if onlyGap {
 			gap.Why = missing.NotCompared
 		}
-		covered := coverage{onlyGap: onlyGap, otherGap: otherGap, leftOut: result.LeftOut, bounded: r.Window.Bounded(), recovery: r.Window.Recovery}
-		if covered.gapStaysOpen() {
+		outcome.Partial, outcome.LeftOut = onlyGap, result.LeftOut
+		if !outcome.ClosesGap() {
 			if err := keepOpen(ctx, s, now, gap); err != nil {
 				return err
 			}
@@ -124,31 +124,8 @@ func (r *ReplayOptions) LeaveGapOpen(ctx context.Context, s *pipeline.Session, _
 
 	s.Log.WarnContext(notice.InResult.Mark(ctx), "the interrupted replay keeps its slot, which alone has the events of deleted rows; the rows of the gap are not published yet",
 		"hint", records.GapHint)
-	gap := records.LostSlotGap(&left, s.Horizon())
+	gap := records.LostSlotGap(&left, history.HorizonOf(&left))
 	return keepOpen(ctx, s, now, &gap)
-}
-
-// coverage is all that decides whether a replay leaves a gap open.
-type coverage struct {
-	// onlyGap is set if the rows that are older than the gap were left to a later comparison.
-	onlyGap bool
-	// otherGap is set if an earlier incident has left a gap open, which this replay does not continue.
-	otherGap bool
-	// leftOut counts the rows that the streams lack, and that are not published because they may have been published before.
-	leftOut int64
-	// bounded is set if the operator has chosen where the replay begins.
-	bounded bool
-	// recovery is set if the replay is a step of tidegate recover.
-	recovery bool
-}
-
-// gapStaysOpen reports whether the gap must be recorded as open, because the replay does not prove that no row is missing.
-func (c coverage) gapStaysOpen() bool {
-	if c.recovery { // a recovery closes the gap when it has verified it
-		return true
-	}
-	leavesWantedRows := c.leftOut > 0 && !c.bounded
-	return c.onlyGap || c.otherGap || leavesWantedRows
 }
 
 // keepOpen records a gap that the replay does not close.
@@ -203,57 +180,31 @@ func (r *ReplayOptions) compare(ctx context.Context, s *pipeline.Session, c miss
 	return found, false, err
 }
 
-// comparison returns the input of a comparison, without the snapshot and the gap. An outbox that cannot be replayed is logged and left out.
-func (r *ReplayOptions) comparison(ctx context.Context, s *pipeline.Session, left *publish.Checkpoint) (*missing.Comparison, error) {
-	b := s.Resources
-	if err := b.Source.RequireKeptRows("replay"); err != nil && len(b.Source.Tables) == 0 && !r.Window.Recovery {
-		return nil, err
+// readFacts reads the records for a comparison. An outbox that cannot be replayed is logged and left out.
+func (r *ReplayOptions) readFacts(ctx context.Context, s *pipeline.Session, left *publish.Checkpoint) (facts repair.Facts, err error) {
+	src, conn := s.Resources.Source, s.Resources.Conn
+	if err := src.RequireKeptRows("replay"); err != nil && len(src.Tables) == 0 && !r.Window.Recovery {
+		return facts, err
 	}
-	parked, err := records.Of(b.Source, b.Conn).ParkedRows(ctx)
-	if err != nil {
-		return nil, err
-	}
-
-	ids, err := records.Of(b.Source, b.Conn).ReadIDs(ctx)
-	if err != nil {
-		return nil, err
-	}
-
-	var sides []missing.TableAndStream
-	for _, out := range b.Source.Outboxes {
+	for _, out := range src.Outboxes {
 		if err := out.Replayable(); err != nil {
 			s.Log.Error("outbox is not replayed; its events since the checkpoint may be lost", "table", out.Table.Name, "reason", err.Error(),
 				"since", left.CommittedAt, "hint", "let the application write them again")
-			continue
 		}
-		side, err := records.Of(b.Source, b.Conn).TableAndStream(ctx, ids, out, out.Stream, left)
-		if err != nil {
-			return nil, err
-		}
-		side.Replay = true
-		if side.RemovesConsumed() {
-			s.Log.Warn("the stream removes consumed messages; selected rows that were consumed arrive again, under the same id", "table", out.Table.Name)
-		}
-		sides = append(sides, side)
 	}
 
-	dismissed, err := records.Of(b.Source, b.Conn).DismissedAt(ctx)
-	if err != nil {
-		return nil, err
+	facts.Checkpoint = left
+	stop := func(_ *source.Outbox, err error) error { return err }
+	if facts.Sides, err = records.Of(src, conn).TablesAndStreams(ctx, src.Kept(), left, nil, stop); err != nil {
+		return facts, err
 	}
-	return &missing.Comparison{
-		Source:           b.Config.Source.Name,
-		Sides:            sides,
-		Memory:           r.Memory,
-		Recent:           true,
-		OnlyMissing:      true,
-		Dismissed:        dismissed,
-		Window:           r.Window,
-		FromFirstMessage: !r.Window.Recovery || b.Config.Slot.Snapshot == "skip",
-		Parked:           parked,
-		Progress:         r.report(s),
-		NotBefore:        records.GapStart(left),
-	}, nil
+	for _, side := range facts.Sides {
+		if side.RemovesConsumed() {
+			s.Log.Warn("the stream removes consumed messages; selected rows that were consumed arrive again, under the same id", "table", side.Table.Name)
+		}
+	}
+	err = facts.Read(ctx, src, conn)
+	return facts, err
 }
 
 // publish publishes the rows that were found missing, at the configured rate.

@@ -8,8 +8,8 @@ import (
 
 // horizons is the loop's state for the horizon in the checkpoint. It shows a later replay which rows may be missing.
 type horizons struct {
-	// first is the horizon with which the session began, and saved the one in the last checkpoint that was written.
-	first, saved history.Horizon
+	// saved is the horizon in the last checkpoint that was written.
+	saved history.Horizon
 	// reached is the newest horizon whose LSN is finished.
 	reached history.Horizon
 	// awaited is a newer horizon. It is not replaced until it is reached, or a bridge that is behind would never reach any.
@@ -40,6 +40,3 @@ func (s *Session) advanceHorizon(point *publish.Checkpoint, seen *drift.Catalog)
 func (s *Session) horizonMoved() bool {
 	return s.horizons.reached.XID != s.horizons.saved.XID && s.horizons.saved.LSN < s.tracker.lastCommit
 }
-
-// Horizon returns the horizon with which the session began. It is unknown if the checkpoint had none for this server.
-func (s *Session) Horizon() history.Horizon { return s.horizons.first }

@@ -104,7 +104,6 @@ func (s *Session) loadCheckpoint(ctx context.Context) (srv *history.Server, err 
 	s.Resources.Copying.Store(cp.Phase != "")
 	if srv != nil && srv.Horizon(cp).XID != 0 {
 		first := srv.Horizon(cp)
-		s.horizons.first = first
 		s.horizons.saved = first
 		s.horizons.reached = first
 	} else {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/tidegate-cdc/tidegate/internal/accounting/repair"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/verify"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/config"
@@ -224,7 +225,7 @@ func TestInterruptedCopyOfDeletedAndOlderRowsLosesNeither(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer v.Close()
-	r, err := v.Repair(t.Context(), verify.RepairOptions{
+	r, err := v.Repair(t.Context(), repair.Chosen, verify.RepairOptions{
 		Options: verify.Options{Window: missing.Window{All: true}, Timeout: time.Minute}, Late: "repair",
 	})
 	if err != nil {
