@@ -251,10 +251,10 @@ func (f *replayFlags) finish(ctx context.Context, cmd *cobra.Command, v *verify.
 	result.Missing += done.Published.Total
 	result.Parked += done.Published.Total - done.Published.Rows
 	if done.Published.Total == 0 {
-		out.Say("Compared %s, and found none missing.", units.Rows(done.Compared))
+		out.Say("Compared %s, and found none missing.", units.Rows(done.After.Rows()))
 	} else {
-		out.Say("Compared %s, and published %d more, which consumers may get after newer events.", units.Rows(done.Compared), done.Published.Rows)
+		out.Say("Compared %s, and published %d more, which consumers may get after newer events.", units.Rows(done.After.Rows()), done.Published.Rows)
 	}
-	result.NotExamined = done.NotExamined
+	result.NotExamined = done.After.NotExamined()
 	return nil
 }

@@ -26,8 +26,8 @@ import (
 // Options select what to verify, and how.
 type Options struct {
 	repair.Scope
-	// OnlyGap leaves out the older rows that nothing puts in doubt. missing.CompareGap says which rows remain.
-	OnlyGap bool
+	// GapFirst, if set, is the argument of missing.CompareGapFirst, which then makes the comparison.
+	GapFirst func(whyNot string) error
 
 	// Timeout is how long to wait until everything that is committed now is confirmed to PostgreSQL.
 	Timeout time.Duration
@@ -164,8 +164,8 @@ func (v *verifying) compare(ctx context.Context, tx pgx.Tx, upto decoder.LSN) (*
 		return nil, err
 	}
 	c.Tx, c.Now, c.Upto = tx, v.now, upto
-	if v.o.OnlyGap {
-		return missing.CompareGap(ctx, c)
+	if v.o.GapFirst != nil {
+		return missing.CompareGapFirst(ctx, c, v.o.GapFirst)
 	}
 
 	found, err := missing.Compare(ctx, c)

@@ -40,16 +40,9 @@ func FinishInBridge(ctx context.Context, cfg *config.Config, log *slog.Logger, r
 	}
 	done, err := v.FinishReplay(ctx, o)
 	if err == nil && done != nil {
-		log.Info("the replay is complete", "compared", done.Compared, "published_late", done.Published.Rows, "not_examined", done.NotExamined)
+		log.Info("the replay is complete", "compared", done.After.Rows(), "published_late", done.Published.Rows, "not_examined", done.After.NotExamined())
 	}
 	return err
-}
-
-// Finished is the result of FinishReplay.
-type Finished struct {
-	// Compared counts rows. NotExamined counts the others that have no message: they are older than the stream, or long before the gap.
-	Compared, NotExamined int64
-	Published             Published
 }
 
 // OwesComparison reports whether a replay has published its gap, and has not compared the older rows. It may narrow that gap.
@@ -67,8 +60,8 @@ func (v *Verifier) OwesComparison(ctx context.Context) (bool, error) {
 
 // FinishReplay compares the older rows after a replay while events flow, publishes the missing rows, and closes the gap. The rows are marked
 // Tidegate-Late. It returns nil if no comparison is owed. If it is interrupted, the gap stays open, and a bridge with slot.on_lost: replay
-// begins it again. Errors are *exitcode.Error.
-func (v *Verifier) FinishReplay(ctx context.Context, o RepairOptions) (done *Finished, err error) {
+// begins it again. The result is closed, but has its counts. Errors are *exitcode.Error.
+func (v *Verifier) FinishReplay(ctx context.Context, o RepairOptions) (*Repaired, error) {
 	if owed, err := v.OwesComparison(ctx); err != nil || !owed {
 		return nil, err
 	}
@@ -81,19 +74,14 @@ func (v *Verifier) FinishReplay(ctx context.Context, o RepairOptions) (done *Fin
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, r.Close()) }()
-
+	_ = r.Close() // only its counts are needed
 	if !r.ClosedGap {
 		return nil, &exitcode.Error{
 			Code: exitcode.Found, Err: fmt.Errorf("finish the replay: the streams still lack %d of the older rows, so the gap stays open", r.After.Missing()),
 			Hint: "tidegate recover --yes publishes them, or shows why it cannot",
 		}
 	}
-	done = &Finished{Published: r.Published, NotExamined: r.After.NotExamined()}
-	for i := range r.After.Tables {
-		done.Compared += r.After.Tables[i].Rows
-	}
-	return done, nil
+	return r, nil
 }
 
 // errClosed means that another process has made the comparison.

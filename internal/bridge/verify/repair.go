@@ -67,12 +67,16 @@ func (v *Verifier) Repair(ctx context.Context, why repair.Purpose, o RepairOptio
 	}
 	defer func() { err = errors.Join(err, p.close()) }()
 
+	if o.Memory == nil { // the results have their own temporary files
+		o.Memory = &missing.Memory{}
+		defer o.Memory.Close()
+	}
 	first := step{Purpose: why, publisher: p}
 	switch why {
 	case repair.RecoverUncounted:
 		r, err = v.replanAndPublish(ctx, first, o)
 	case repair.CheckRecovery:
-		r, err = v.compareOnly(ctx, first, o.Options)
+		r, err = v.beginRepair(ctx, first, o.Options)
 	default:
 		r, err = v.publishMissing(ctx, first, o)
 	}
@@ -97,7 +101,7 @@ func (v *Verifier) Repair(ctx context.Context, why repair.Purpose, o RepairOptio
 func (v *Verifier) replanAndPublish(ctx context.Context, why step, o RepairOptions) (*Repaired, error) {
 	counting := o.Options
 	counting.Window.Doubtful = false // so the rows in doubt are counted apart, as left out
-	r, err := v.compareOnly(ctx, why, counting)
+	r, err := v.beginRepair(ctx, why, counting)
 	if err != nil {
 		return nil, err
 	}
@@ -114,23 +118,8 @@ func (v *Verifier) replanAndPublish(ctx context.Context, why step, o RepairOptio
 	return v.publishMissing(ctx, why, o)
 }
 
-// compareOnly is a repair that publishes nothing. It still needs why.publisher, because the comparison waits for a running bridge.
-// The result has its own temporary files, so it stays valid after the Memory is closed.
-func (v *Verifier) compareOnly(ctx context.Context, why step, o Options) (*Repaired, error) {
-	if o.Memory == nil {
-		o.Memory = &missing.Memory{}
-		defer o.Memory.Close()
-	}
-	o.Recent = false // this comparison also serves as After, which must cover all rows
-	return v.beginRepair(ctx, why, o)
-}
-
 // publishMissing compares. If rows are missing, it publishes them and compares again.
 func (v *Verifier) publishMissing(ctx context.Context, why step, o RepairOptions) (*Repaired, error) {
-	if o.Memory == nil {
-		o.Memory = &missing.Memory{}
-		defer o.Memory.Close()
-	}
 	o.Recent = o.Memory.HasRows() // an earlier comparison has counted the other rows
 	r, err := v.beginRepair(ctx, why, o.Options)
 	if err != nil {

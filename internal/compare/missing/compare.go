@@ -138,6 +138,8 @@ type Found struct {
 	At time.Time
 	// Streams holds the state of each table's stream.
 	Streams []publish.State
+	// OnlyGap means that the rows from before the gap were left out: see CompareGap.
+	OnlyGap bool
 
 	sides   []*side
 	missing *spool
@@ -162,6 +164,9 @@ func (f *Found) Settles(i int) bool {
 	unprovenAreFound := listed[unproven] && counts.Unproven == 0
 	return listed[unsent] || unprovenAreFound
 }
+
+// Rows returns how many rows were compared.
+func (f *Found) Rows() int64 { return f.total(func(t *Counts) int64 { return t.Rows }) }
 
 // Missing returns how many rows are missing.
 func (f *Found) Missing() int64 { return f.total(func(t *Counts) int64 { return t.Missing }) }

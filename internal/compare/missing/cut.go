@@ -2,6 +2,7 @@ package missing
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -45,8 +46,21 @@ func CompareGap(ctx context.Context, c Comparison) (*Found, error) {
 		return nil, &NoProofError{"NATS has lost messages or records"}
 	}
 	c.Memory = nil // a later comparison must not take the end of a stream for all of it
-	r := &run{Comparison: &c, found: &Found{}, tails: map[string]uint64{}}
+	r := &run{Comparison: &c, found: &Found{OnlyGap: true}, tails: map[string]uint64{}}
 	return r.compare(ctx, r.beginAtCuts, r.makeSelections, r.readTails, r.readTables, r.extendTails, r.join, r.countOlderDoubtful)
+}
+
+// CompareGapFirst is CompareGap if that has proof. Otherwise it tells beforeAll why not, and compares all rows.
+func CompareGapFirst(ctx context.Context, c Comparison, beforeAll func(why string) error) (*Found, error) {
+	found, err := CompareGap(ctx, c)
+	noProof, lacksProof := errors.AsType[*NoProofError](err)
+	if !lacksProof {
+		return found, err
+	}
+	if err := beforeAll(noProof.Why); err != nil {
+		return nil, err
+	}
+	return Compare(ctx, c)
 }
 
 // onlyGap reports whether the run is that of CompareGap.

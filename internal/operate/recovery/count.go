@@ -2,7 +2,6 @@ package recovery
 
 import (
 	"context"
-	"errors"
 	"slices"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/verify"
@@ -22,38 +21,32 @@ func (r *Recovery) counting() verify.Options {
 
 // count adds a comparison to the state. After a lost slot, it compares only the gap if that has proof.
 func (r *Recovery) count(ctx context.Context) error {
-	gapFirst, whyNot := r.State.GapFirst()
-	if gapFirst {
-		err := r.compare(ctx, true)
-		noProof, lacksProof := errors.AsType[*missing.NoProofError](err)
-		if !lacksProof {
-			return err
-		}
-		whyNot = noProof.Why
-	}
-	if whyNot != "" {
-		r.verifier.Source.Log.Info("comparing all rows before new events flow", "reason", whyNot)
-		if r.o.OnWhole != nil {
-			r.o.OnWhole(whyNot)
-		}
-	}
-	return r.compare(ctx, false)
-}
-
-// compare puts a comparison into the state. With onlyGap it may return a *missing.NoProofError, and then leaves the state unchanged.
-func (r *Recovery) compare(ctx context.Context, onlyGap bool) error {
 	o := r.counting()
-	o.OnlyGap = onlyGap
+	if gapFirst, whyNot := r.State.GapFirst(); gapFirst {
+		o.GapFirst = func(why string) error {
+			r.announceWhole(why)
+			return nil
+		}
+	} else if whyNot != "" {
+		r.announceWhole(whyNot)
+	}
 	found, err := r.verifier.Verify(ctx, o)
 	if err != nil {
 		return err
 	}
 	r.takeCounts(found)
-	r.State.OnlyGap = onlyGap
 	if gap := r.verifier.Gap(); gap != nil { // the bridge may have opened it while the comparison waited
 		r.State.Gap = gap.String()
 	}
 	return found.Close()
+}
+
+// announceWhole says why all rows are compared while new events wait.
+func (r *Recovery) announceWhole(why string) {
+	r.verifier.Source.Log.Info("comparing all rows before new events flow", "reason", why)
+	if r.o.OnWhole != nil {
+		r.o.OnWhole(why)
+	}
 }
 
 // countConfirmed compares the rows that a stopped bridge had finished. That can show an incident, but not that there is none.
@@ -77,7 +70,7 @@ func (r *Recovery) outbox(table string) *incident.Outbox {
 	return &outboxes[slices.IndexFunc(outboxes, func(o incident.Outbox) bool { return o.Table == table })]
 }
 
-// takeCounts puts the result of a comparison into the state. It replaces earlier counts, and clears OnlyGap, which compare sets again.
+// takeCounts puts the result of a comparison into the state. It replaces earlier counts.
 func (r *Recovery) takeCounts(found *missing.Found) {
 	for i := range found.Tables {
 		c := &found.Tables[i]
@@ -87,7 +80,7 @@ func (r *Recovery) takeCounts(found *missing.Found) {
 		as := found.PublishedAs(i)
 		out.OtherIDs, out.DatedIDs = as.OtherIDs, !as.Keys.IsUUID() && (as.Unrecorded || as.Keys.IsDated())
 	}
-	r.State.Counted, r.State.OnlyGap = true, false
+	r.State.Counted, r.State.OnlyGap = true, found.OnlyGap
 	r.Compared = slices.Clone(found.Tables)
 }
 

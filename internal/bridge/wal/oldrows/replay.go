@@ -67,7 +67,7 @@ func (r *ReplayOptions) CopyMissing(ctx context.Context, s *pipeline.Session, fr
 		gap := c.Gap
 
 		outcome := repair.Outcome{Purpose: repair.Replay, Window: r.Window, Open: facts.Open}
-		found, onlyGap, err := r.compare(ctx, s, c, outcome.HasOtherGap())
+		found, err := r.compare(ctx, s, c, outcome.HasOtherGap())
 		if errors.As(err, new(*pgconn.PgError)) { // such as a rewritten table, after which the start is tried again
 			warnIfRewritten(s.Log, err)
 			return err
@@ -86,10 +86,11 @@ func (r *ReplayOptions) CopyMissing(ctx context.Context, s *pipeline.Session, fr
 			s.Log.WarnContext(notice.InResult.Mark(ctx), "rows are left out: the streams lack them, but they may have been published before", "rows", result.LeftOut)
 		}
 
-		if onlyGap {
+		outcome.LeftOut = result.LeftOut
+		outcome.Partial = found.OnlyGap && !r.Window.Bounded() // otherwise the operator wants no older row
+		if outcome.Partial {
 			gap.Why = missing.NotCompared
 		}
-		outcome.Partial, outcome.LeftOut = onlyGap, result.LeftOut
 		if !outcome.ClosesGap() {
 			if err := keepOpen(ctx, s, now, gap); err != nil {
 				return err
@@ -141,43 +142,38 @@ func keepOpen(ctx context.Context, s *pipeline.Session, now *pgx.Conn, gap *miss
 
 // compare compares only the gap if that has proof, and otherwise all rows. otherGap means that an earlier incident has left a gap open. The
 // gap is the range of transactions that the lost slot did not deliver, and missing.CompareGap decides about the proof.
-//
-// onlyGap reports that the older rows are left to a later comparison. After a call of Replan, compare sets r.Whole, so that a replay that begins
-// again does not plan again. The caller closes found.
-func (r *ReplayOptions) compare(ctx context.Context, s *pipeline.Session, c missing.Comparison, otherGap bool) (found *missing.Found, onlyGap bool, err error) {
-	if r.Whole || len(c.Sides) == 0 {
-		found, err = missing.Compare(ctx, c)
-		return found, false, err
-	}
-
-	why := "an earlier gap is open"
-	if !otherGap {
-		found, err = missing.CompareGap(ctx, c)
-		noProof, lacksProof := errors.AsType[*missing.NoProofError](err)
-		if !lacksProof {
-			onlyGap = !r.Window.Bounded() // otherwise the operator wants no older row
-			return found, onlyGap, err
+// The caller closes the result.
+func (r *ReplayOptions) compare(ctx context.Context, s *pipeline.Session, c missing.Comparison, otherGap bool) (*missing.Found, error) {
+	beforeAll := func(why string) error { return r.beforeAll(ctx, s, c, why) }
+	switch {
+	case r.Whole || len(c.Sides) == 0:
+	case !otherGap:
+		return missing.CompareGapFirst(ctx, c, beforeAll)
+	default:
+		if err := beforeAll("an earlier gap is open"); err != nil {
+			return nil, err
 		}
-		why = noProof.Why
 	}
+	return missing.Compare(ctx, c)
+}
 
+// beforeAll says why all rows are compared, and calls Replan. It then sets r.Whole, so that a replay that begins again does not plan again.
+func (r *ReplayOptions) beforeAll(ctx context.Context, s *pipeline.Session, c missing.Comparison, why string) error {
 	s.Log.Info("comparing all rows before new events flow", "reason", why)
 	if r.OnWhole != nil {
 		r.OnWhole(why)
 	}
-	if r.Replan != nil {
-		counting := c
-		counting.Window.Doubtful, counting.Recent = false, false
-		counted, err := missing.Compare(ctx, counting)
-		if err != nil {
-			return nil, false, err
-		}
-		r.Replan(counted)
-		r.Whole = true
-		_ = counted.Close() // only its counts were needed
+	if r.Replan == nil {
+		return nil
 	}
-	found, err = missing.Compare(ctx, c)
-	return found, false, err
+	c.Window.Doubtful, c.Recent = false, false
+	counted, err := missing.Compare(ctx, c)
+	if err != nil {
+		return err
+	}
+	r.Replan(counted)
+	r.Whole = true
+	return counted.Close()
 }
 
 // readFacts reads the records for a comparison. An outbox that cannot be replayed is logged and left out.
