@@ -179,7 +179,12 @@ func (f *verifyFlags) verify(ctx context.Context, cmd *cobra.Command, v *verify.
 	if err != nil {
 		return err
 	}
-	return f.settings.conclude(f.withDropped(f.withFailures(f.exitError(r))))
+	return f.settings.conclude(f.verdict(r))
+}
+
+// verdict returns the error that carries the exit code. The result is clean exactly if it is nil.
+func (f *verifyFlags) verdict(r *verify.Repaired) error {
+	return f.withDropped(f.withFailures(f.exitError(r)))
 }
 
 // withFailures returns the error of a result that lacks some outboxes. It has the exit code of the first. found is that of the others, or nil.
@@ -345,7 +350,7 @@ func (f *findings) addMissing(found *missing.Found) error {
 // printJSON prints the result. tables and findings are from before a repair; after, clean and not_compared from after it.
 func (f *verifyFlags) printJSON(w io.Writer, r *verify.Repaired, kept *findings, took time.Duration) error {
 	found := r.Before
-	out := map[string]any{"tables": found.Tables, "findings": kept.kept, "clean": found.Clean(), "seconds": took.Seconds(), "left_out": f.leftOut}
+	out := map[string]any{"tables": found.Tables, "findings": kept.kept, "clean": f.verdict(r) == nil, "seconds": took.Seconds(), "left_out": f.leftOut}
 	if gap := f.gap(); gap != nil {
 		out["gap"] = gap.Gap
 	}
@@ -353,22 +358,15 @@ func (f *verifyFlags) printJSON(w io.Writer, r *verify.Repaired, kept *findings,
 		out["published"] = r.Published.Rows
 		out["refused"] = r.Published.Refused
 		out["after"] = r.After.Tables
-		out["clean"] = r.After.Clean()
 	}
 	all := sum(r.After)
 	out["not_compared"] = all.NotCompared()
-	if doubted := all.LeftOut > 0 || all.Suspect != ""; doubted && !r.ClosedGap {
-		out["clean"] = false
-	}
 	if f.failures.Any() {
 		failed := map[string]string{}
 		for _, one := range f.failures.All {
 			failed[one.Table] = one.Err.Error()
 		}
-		out["failed"], out["clean"] = failed, false
-	}
-	if len(f.dropped) > 0 {
-		out["clean"] = false
+		out["failed"] = failed
 	}
 	f.addDropped(out)
 	return printJSON(w, out)

@@ -67,7 +67,7 @@ func (f *verifyFlags) printVerdict(r *verify.Repaired, names *units.Tables) {
 	printFailures(out, f.failures.All, names)
 	f.printDropped(names)
 	if r.After.Clean() && all.Suspect == "" && !f.failures.Any() {
-		f.printClean(&all)
+		f.printClean(&all, f.verdict(r))
 	}
 	if n := all.NotCompared(); n > all.UnknownAge && all.Rows > 0 {
 		out.Say("%s not compared; the counts below say why.", units.Count(n, "row was", "rows were"))
@@ -103,9 +103,12 @@ func printUnknownAge(out *screen.Screen, tables []missing.Counts, names *units.T
 	}
 }
 
-// printClean says what a comparison without a fault has shown.
-func (f *verifyFlags) printClean(all *missing.Counts) {
-	out := f.settings.out
+// printClean says what a comparison without a fault has shown. That is good news only if the verdict is nil.
+func (f *verifyFlags) printClean(all *missing.Counts, verdict error) {
+	out, tone := f.settings.out, screen.Good
+	if verdict != nil {
+		tone = screen.Doubtful
+	}
 	which, how := "Every row", "stored once, in order"
 	if len(f.leftOut)+len(f.dropped) > 0 || all.NotCompared()+all.LeftOut+all.Parked > 0 {
 		which += " that was checked"
@@ -115,7 +118,7 @@ func (f *verifyFlags) printClean(all *missing.Counts) {
 	}
 	switch {
 	case all.Rows > 0:
-		out.Verdict(screen.Good, "", which+" is "+how+".")
+		out.Verdict(tone, "", which+" is "+how+".")
 	case f.selects() && all.NotCompared()+all.Parked == 0:
 		f.printNoMatch(out, "nothing was compared")
 	default:
