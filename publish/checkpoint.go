@@ -34,8 +34,11 @@ type Checkpoint struct {
 	Passed json.RawMessage
 	// Subjects holds the subjects under which each stream stored the bridge's messages when this was written.
 	Subjects map[string][]string
-	// Phase is set while a new slot is being set up: "creating", "initial" or "replay". It is empty once rows come from the slot.
+	// Phase is set while a slot is set up, or older rows go before those of the slot: "creating", "initial" or "replay". It is empty once rows come from the slot.
 	Phase string
+	// IntactAt is set during a replay that follows a loss in NATS, and not that of the slot. It is the slot's confirmed LSN when the
+	// loss was accepted. A slot that is beyond it was created or advanced since.
+	IntactAt decoder.LSN
 	// InitialFrom holds the last message of each stream when the first start began. Rows of an interrupted copy are stored after it.
 	InitialFrom map[string]Mark
 	// Fingerprints holds the last fingerprint of each stream.
@@ -75,6 +78,11 @@ type Parked struct {
 	Rows int `json:"rows"`
 	// Upto is the last stream sequence of the bucket.
 	Upto uint64 `json:"upto"`
+}
+
+// HasIntactSlot reports whether a replay is under way although the slot has missed no row. cp may be nil.
+func (cp *Checkpoint) HasIntactSlot() bool {
+	return cp != nil && cp.IntactAt != 0 && cp.Confirmable <= cp.IntactAt
 }
 
 // SupersededUpTo is [Fingerprint.SupersededUpTo] for a stream. cp may be nil.
@@ -160,6 +168,7 @@ type checkpointEntry struct {
 	Passed       json.RawMessage        `json:"passed,omitempty"`
 	Subjects     map[string][]string    `json:"subjects,omitempty"`
 	Phase        string                 `json:"phase,omitempty"`
+	IntactAt     uint64                 `json:"intact_at,omitempty"`
 	InitialFrom  map[string]Mark        `json:"initial_from,omitempty"`
 	Fingerprints map[string]Fingerprint `json:"fingerprints,omitempty"`
 	ForeignUpTo  map[string]uint64      `json:"other_history,omitempty"`
@@ -189,6 +198,7 @@ func (cp *Checkpoint) encode(writer string) ([]byte, error) {
 		Passed:       cp.Passed,
 		Subjects:     cp.Subjects,
 		Phase:        cp.Phase,
+		IntactAt:     uint64(cp.IntactAt),
 		InitialFrom:  cp.InitialFrom,
 		Fingerprints: cp.Fingerprints,
 		ForeignUpTo:  cp.ForeignUpTo,
@@ -238,6 +248,7 @@ func decodeCheckpoint(data []byte) (cp *Checkpoint, writer string, err error) {
 		Passed:       e.Passed,
 		Subjects:     e.Subjects,
 		Phase:        e.Phase,
+		IntactAt:     decoder.LSN(e.IntactAt),
 		InitialFrom:  e.InitialFrom,
 		Fingerprints: e.Fingerprints,
 		ForeignUpTo:  e.ForeignUpTo,

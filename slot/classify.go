@@ -110,6 +110,12 @@ func publicationGone(publication string, err error) error {
 	}
 }
 
+// IsStuck reports whether the server has refused to decode WAL that was written while the publication did not exist. Only a new slot helps.
+func IsStuck(err error) bool {
+	drift, is := errors.AsType[*DriftError](err)
+	return is && errors.As(drift.Err, new(*pgconn.PgError))
+}
+
 // lostText reports whether the server has removed WAL that the slot needs. It matches the messages of PostgreSQL 13 to 19.
 func lostText(pe *pgconn.PgError) bool {
 	for _, text := range []string{

@@ -225,11 +225,11 @@ func (t *planText) printStep(r *recovery.Recovery, step incident.Step, done *rec
 	case incident.DropSlot:
 		out.Done("Dropped slot %s", r.State.SlotName)
 	case incident.Replay:
-		if r.State.KeepsSlot {
+		if done.KeptSlot {
 			out.Done("Kept slot %s", r.State.SlotName)
-			return
+		} else {
+			out.Done("Created slot %s again", r.State.SlotName)
 		}
-		out.Done("Created slot %s again", r.State.SlotName)
 		if done.Published > t.published {
 			out.Done("%s", t.notePublished(done))
 		}

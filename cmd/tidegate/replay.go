@@ -174,7 +174,7 @@ func (f *replayFlags) replace(ctx context.Context, cmd *cobra.Command, v *verify
 	if needed {
 		replay.Progress = f.settings.showProgress
 		replay.OnWhole = func(why string) { printWhyWhole(out, why) }
-		end := f.settings.working("creating the slot")
+		end := f.settings.working("preparing the slot")
 		err = relay.Replay(ctx, v.Source, replay, slotlock.None)
 		end()
 		if errors.Is(err, start.ErrOvertaken) {
@@ -187,11 +187,11 @@ func (f *replayFlags) replace(ctx context.Context, cmd *cobra.Command, v *verify
 		if err != nil || ctx.Err() != nil {
 			return err
 		}
-		if result.KeptSlot && len(v.Source.Kept()) > 0 {
-			out.Say("The interrupted replay has kept its slot, which alone has the events of deleted rows.")
-			return f.replay(ctx, cmd, v) // the slot is intact now, so this repairs
+		ofSlot := "created the slot again"
+		if result.KeptSlot {
+			ofSlot = "kept the slot"
 		}
-		out.Verdict(screen.Good, "", "Published "+units.Rows(result.Missing-result.Parked)+" that the streams lacked, and created the slot again.")
+		out.Verdict(screen.Good, "", "Published "+units.Rows(result.Missing-result.Parked)+" that the streams lacked, and "+ofSlot+".")
 	}
 	if window.IsUnrestricted() {
 		if err := f.finish(ctx, cmd, v, result); err != nil {

@@ -293,7 +293,7 @@ func (p *Plan) sentAgain(s *State, table string, st Stream, counted bool) {
 	mayHaveLost := st.lostMessages() || s.diverges(CheckpointLost) || s.diverges(SlotAhead)
 	uncountedLoss := !counted && mayHaveLost
 	resends := resumesAtSlot && (st.removesMessages() || uncountedLoss)
-	replays := s.needsSlot() && counted && st.isOnlyTrimmed() // the rows after the checkpoint count as missing
+	replays := s.needsReplay() && !s.SlotIntact && counted && st.isOnlyTrimmed() // the rows after the checkpoint count as missing
 	if resends || replays {
 		which := "were published in the last seconds before the bridge ended"
 		if s.diverges(OtherDatabase) {

@@ -215,10 +215,9 @@ func (p *Plan) restore(s *State) {
 		}
 		p.add(Start, "leave the rest to tidegate run, which continues the unfinished first start")
 		return
-	case s.KeepsSlot:
-		keep := "keep slot " + s.SlotName + ", which alone has the events of deleted rows. Publish what it holds, and then "
-		p.addPublishing(Replay, s, frame{keep, "; these may arrive after newer events"})
-	case s.needsSlot():
+	case s.keepsSlot():
+		p.addPublishing(Replay, s, frame{"keep slot " + s.SlotName + ", and publish ", ", the older ones before those that the slot holds"})
+	case s.needsReplay():
 		if s.Slot == Stuck {
 			p.add(DropSlot, "drop slot %s", s.SlotName)
 		}

@@ -16,8 +16,12 @@ type State struct {
 	// Recreated means that the source's tables, or its database, were dropped and created again, as by a reset in development.
 	Recreated bool
 	Phase     Phase
-	// KeepsSlot means that an interrupted replay goes on with its slot, because only that has the events of deleted rows.
-	KeepsSlot bool
+	// SlotBehind means that the slot of an interrupted replay is behind the checkpoint, so that it cannot be kept.
+	SlotBehind bool
+	// SlotIntact means that the interrupted replay follows a loss in NATS, and that the slot has missed no row.
+	SlotIntact bool
+	// OneWalsender means that the server has no second walsender for the source, with which the slot could be read ahead.
+	OneWalsender bool
 	// Unused means that neither PostgreSQL nor NATS has a trace of the source.
 	Unused bool
 	// Rival says why another process may be publishing the source, or replaying it. It is empty if there is no sign of one.
@@ -41,6 +45,8 @@ type State struct {
 	OnlyGap bool
 	// GapOfReplay means that the open gap is that of a replay which has compared nothing else.
 	GapOfReplay bool
+	// GapOfAlteration means that the open gap is that of an altered publication.
+	GapOfAlteration bool
 	// GapOfLastMarks means that only marked rows without a message have opened the gap.
 	GapOfLastMarks bool
 	// Undecided names the polled outboxes whose marks may be another relay's, because NATS has no trace of them.
@@ -190,10 +196,10 @@ func (s *State) CanCount() bool {
 }
 
 // GapFirst reports whether the gap of a lost slot may be published before the older rows are compared. If not, whyNot is a clause that can follow
-// "because". It is "" if the question does not arise: no new slot is needed, or no outbox keeps its rows.
+// "because". It is "" if the question does not arise: the slot has missed no row, or no outbox keeps its rows.
 func (s *State) GapFirst() (may bool, whyNot string) {
 	switch {
-	case !s.needsSlot() || s.KeepsSlot || !slices.ContainsFunc(s.Outboxes, func(o Outbox) bool { return o.Kept }):
+	case !s.needsReplay() || s.SlotIntact || !s.keepsRows():
 		return false, ""
 	case s.needsAccept():
 		return false, "more than the slot is affected"
@@ -251,11 +257,32 @@ func (s *State) needsAccept() bool {
 	return len(s.Divergences) > 0 || s.Publication.SQL != "" || slices.ContainsFunc(s.Streams, func(st Stream) bool { return st.Missing })
 }
 
-// needsSlot reports whether a replay is needed. It creates the slot again, unless s.KeepsSlot is set.
-func (s *State) needsSlot() bool {
+// needsReplay reports whether no bridge can go on until a replay has ended.
+func (s *State) needsReplay() bool {
 	unusable := s.Slot == Missing || s.Slot == Lost || s.Slot == Stuck
 	replayWasInterrupted := s.Slot == Free && s.Phase == Replaying
 	return unusable || replayWasInterrupted
+}
+
+// LostRowsGoFirst reports whether a recovery begins a replay on the present slot. It does so if only NATS has lost something, because
+// the missing rows are then older than those of the slot. After other incidents, such as an altered publication, they can be newer.
+func (s *State) LostRowsGoFirst() bool {
+	isOther := func(i Incident) bool {
+		return !slices.Contains([]Kind{StreamLost, BucketLost, CheckpointLost, SlotAhead}, i.Kind)
+	}
+	onlyNATS := len(s.Divergences) > 0 && !slices.ContainsFunc(s.Divergences, isOther)
+	wasAltered := s.Publication.SQL != "" || s.GapOfAlteration
+	canReplay := s.Slot == Free && s.Phase == Streaming && s.keepsRows() && !s.OneWalsender
+	return onlyNATS && !wasAltered && canReplay
+}
+
+// keepsSlot reports whether the recovery has a replay, which goes on with the present slot.
+func (s *State) keepsSlot() bool {
+	return s.LostRowsGoFirst() || (s.needsReplay() && s.Slot == Free && !s.SlotBehind)
+}
+
+func (s *State) keepsRows() bool {
+	return slices.ContainsFunc(s.Outboxes, func(o Outbox) bool { return o.Kept })
 }
 
 // toPublish returns the number of an outbox's rows that a recovery publishes.

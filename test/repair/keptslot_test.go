@@ -25,16 +25,11 @@ func TestInterruptedReplayKeepsTheEventsOfDeletedRows(t *testing.T) {
 			wantText(t, run(t, s, 0, "recover", "--yes"), "Kept slot tidegate")
 		},
 		"replay": func(t *testing.T, s *env.System) {
-			wantText(t, run(t, s, 0, "replay"), "has kept its slot")
+			wantText(t, run(t, s, 0, "replay"), "and kept the slot")
 		},
 		"replay --follow": func(t *testing.T, s *env.System) {
 			bridge := s.Program.Start(t, testkit.Call{Args: []string{"replay", "--follow"}, Config: s.Config})
-			bridge.WaitLog(t, time.Minute, "tidegate recover counts them")
-			s.AwaitConfirmed(t, time.Minute)
-			if !s.HasOpenGap(t) {
-				t.Error("no gap is open, although its rows are not published")
-			}
-			run(t, s, 0, "recover", "--yes")
+			bridge.WaitLog(t, time.Minute, "the replay is complete")
 			env.Stop(t, bridge)
 		},
 	} {
@@ -58,15 +53,15 @@ func TestInterruptedReplayKeepsTheEventsOfDeletedRows(t *testing.T) {
 	}
 }
 
-// The plan is that for a lost slot, and only the command's second attempt finds a slot to keep. Its repair is then interrupted too.
+// The plan is that for a lost slot, and only the command's second attempt finds a slot to keep. That is then interrupted too.
 func TestRecoveryThatLosesItsConnectionKeepsTheEventsOfDeletedRows(t *testing.T) {
 	t.Parallel()
 	s, want := loseSlotBesideDeletedRows(t)
 	recovery := startAndStall(t, s, "recover", "--yes")
 	want = append(want, writeAndDelete(t, s)...)
+	before := stored(s)
 	testkit.Exec(t, s.URL, "SELECT pg_terminate_backend(active_pid) FROM pg_replication_slots")
-	recovery.WaitLog(t, time.Minute, "Kept slot tidegate")
-	recovery.WaitLog(t, time.Minute, "New events flow")
+	testkit.Eventually(t, time.Minute, func() bool { return stored(s) > before }, "the second attempt publishes a row")
 	recovery.Kill(t)
 	s.AwaitSessionsEnded(t)
 

@@ -96,7 +96,7 @@ func NewComparison(src *source.Source, why Purpose, s Scope, f Facts) missing.Co
 	switch {
 	case why == Verify && s.Memory == nil: // a repair needs every message to settle the boundaries
 		c.StoredSince = s.Window.Since
-	case why == Replay && cp != nil:
+	case why == Replay && cp != nil && !cp.HasIntactSlot():
 		c.Gap = records.LostSlotGap(cp, history.HorizonOf(cp)).With(c.Gap)
 		c.NotBefore = records.GapStart(cp)
 	case why == FinishReplay: // the rows that the replay would have selected, had it compared them first

@@ -150,6 +150,7 @@ func (p *Plan) keep(cp *publish.Checkpoint) {
 	n.CommittedAt = cp.CommittedAt
 	n.Subjects = cp.Subjects
 	n.Phase = cp.Phase
+	n.IntactAt = cp.IntactAt
 	n.Overlaps = cp.Overlaps
 	n.InitialFrom = maps.Clone(cp.InitialFrom)
 	n.ForeignUpTo = maps.Clone(cp.ForeignUpTo)

@@ -89,6 +89,8 @@ type Comparison struct {
 	Parked func(table, key string) bool
 	// ParkedIDs holds the ids of those rows, by table. Without it, an old one may count as NotExamined.
 	ParkedIDs map[string][]string
+	// InSlot reports whether the slot will send the row with a key. Such a row is not missing. It may be nil.
+	InSlot func(table, key string) bool
 	// HeldFrom, if set, is the transaction id from which the slot may still hold rows. They count as Unpublished.
 	HeldFrom uint64
 	// Discarded, if set, replaces Parked for rows that polling has marked. No retry publishes such a row, although a restored bucket

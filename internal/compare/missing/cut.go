@@ -169,12 +169,12 @@ func (r *run) extendTails(ctx context.Context) error {
 	})
 }
 
-// countDoubtful returns how many doubtful rows of a stream are neither found nor parked, and the table of one of them.
+// countDoubtful returns how many doubtful rows of a stream are neither found, nor parked, nor in the slot, and the table of one of them.
 func (r *run) countDoubtful(stream string) (n uint64, table string, err error) {
 	err = r.eachPair(func(p *pair, key string) {
 		s := r.found.sides[p.side]
 		undecided := p.doubt == inGap && p.seq == 0
-		if s.Stream.Name == stream && undecided && !r.isParked(p.side, key) {
+		if s.Stream.Name == stream && undecided && !r.isParked(p.side, key) && !r.isInSlot(p.side, key) {
 			n++
 			table = s.Table.Name
 		}

@@ -16,6 +16,11 @@ func (r *run) isParked(side int, key string) bool {
 	return r.Parked != nil && r.Parked(table, key)
 }
 
+// isInSlot reports whether a row needs no message yet, because the slot will send it.
+func (r *run) isInSlot(side int, key string) bool {
+	return r.InSlot != nil && r.InSlot(r.found.sides[side].Table.Name, key)
+}
+
 // countPart counts the findings of a part. newest holds, by aggregate, the number of its last stored row.
 // It adds to r.found, so each part must be counted once. It also fills b.missing.
 func (r *run) countPart(ctx context.Context, b *joined, newest map[uint64]int64) error {
@@ -69,6 +74,10 @@ func (r *run) countAbsent(b *joined, i int, newest map[uint64]int64) error {
 	if p.ordinal > 0 || p.doubt == inGap { // a comparison of recent rows must read it again
 		xid := max(r.snapshot.nextXID, p.age+1) - p.age
 		r.floor = min(r.floor, xid)
+	}
+
+	if r.isInSlot(p.side, key) {
+		return nil
 	}
 
 	s := r.found.sides[p.side]

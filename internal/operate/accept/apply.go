@@ -9,6 +9,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/internal/accounting/unsent"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
@@ -34,7 +35,15 @@ func (a *Acceptance) Apply(ctx context.Context) error {
 }
 
 // ApplyToRestore is Apply for a recovery. The gap also covers what the streams have lost. lock comes from Lock.
-func (a *Acceptance) ApplyToRestore(ctx context.Context, lock *slotlock.Lock) error {
+//
+// With lostRowsGoFirst, the checkpoint begins a replay on the present slot. So no bridge overtakes the lost rows, even if the recovery is
+// interrupted.
+func (a *Acceptance) ApplyToRestore(ctx context.Context, lock *slotlock.Lock, lostRowsGoFirst bool) error {
+	if lostRowsGoFirst {
+		a.Next.Phase = pipeline.PhaseReplay
+		a.Next.IntactAt = a.oldSlot.Confirmed
+		a.Next.Confirmable = a.oldSlot.Confirmed
+	}
 	if err := a.apply(ctx, lock, a.whole); err != nil {
 		return errorpolicy.ToExit(err)
 	}

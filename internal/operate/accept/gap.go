@@ -57,7 +57,7 @@ func (a *Acceptance) WholeGap() *missing.Gap { return a.whole }
 func (a *Acceptance) findWholeGap(ctx context.Context, cp *publish.Checkpoint, srv *history.Server, streams []history.Stream) error {
 	a.whole = a.gap
 
-	slotWasLost := a.NoSlot != nil || a.State.Phase == incident.Replaying
+	slotWasLost := a.NoSlot != nil || (a.State.Phase == incident.Replaying && !a.State.SlotIntact)
 	wasStreaming := cp != nil && a.State.Phase != incident.FirstStart
 	if slotWasLost && wasStreaming {
 		a.whole = records.LostSlotGap(cp, srv.Horizon(cp)).With(a.whole)

@@ -55,7 +55,10 @@ func (a *Acceptance) setCheckpoint(cp *publish.Checkpoint, srv *history.Server) 
 	a.oldCheckpoint = cp
 	relation := history.Relate(cp, srv)
 	s.Phase = phaseOf(cp, relation)
-	s.KeepsSlot = s.Slot == incident.Free && s.Phase == incident.Replaying && pipeline.ReplayKeepsSlot(a.source, a.oldSlot, cp)
+	if s.Slot == incident.Free && s.Phase == incident.Replaying {
+		s.SlotBehind = !pipeline.KeepsSlot(a.oldSlot, cp)
+		s.SlotIntact = pipeline.IsIntact(a.oldSlot, cp)
+	}
 
 	if s.Slot != incident.Held {
 		return
@@ -159,6 +162,7 @@ func (a *Acceptance) readStreams(ctx context.Context) error {
 	if open != nil {
 		a.State.Gap = open.String()
 		a.State.GapOfReplay = open.Why == missing.NotCompared
+		a.State.GapOfAlteration = open.Why == missing.Altered
 		a.State.GapOfLastMarks = open.Why == missing.LastMarksWithoutMessages
 	}
 

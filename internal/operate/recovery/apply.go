@@ -2,13 +2,11 @@ package recovery
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"sync"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/accounting/repair"
@@ -29,6 +27,8 @@ type Result struct {
 	Done      bool              `json:"done"`
 	Published int64             `json:"published"`         // rows, from their tables
 	Refused   map[string]string `json:"refused,omitempty"` // why rows cannot be published, by "schema.table:id"
+	// KeptSlot means that a replay has not created the slot. Its second attempt keeps one, which the plan cannot know.
+	KeptSlot bool `json:"-"`
 	// GapOpen is set if the gap stays open, because rows were refused.
 	GapOpen bool `json:"gap_open,omitempty"`
 	// Verified is the last comparison. It leaves out streams that remove consumed messages.
@@ -43,7 +43,7 @@ type Result struct {
 func (r *Recovery) Apply(ctx context.Context) (done Result, err error) {
 	for !r.Blocked() {
 		again, err := r.carryOut(ctx, &done)
-		stuck := isStuck(err) && r.State.Slot == incident.Free
+		stuck := slot.IsStuck(err) && r.State.Slot == incident.Free
 		if !again && !stuck && !r.isOvertaken(err) {
 			done.Done = err == nil && !r.Has(incident.FixTable)
 			return done, errorpolicy.ToExit(err)
@@ -54,12 +54,6 @@ func (r *Recovery) Apply(ctx context.Context) (done Result, err error) {
 		r.o.OnPlan()
 	}
 	return done, nil
-}
-
-// isStuck reports whether the server has refused to decode WAL that was written while the publication did not exist.
-func isStuck(err error) bool {
-	var drift *slot.DriftError
-	return errors.As(err, &drift) && errors.As(drift.Err, new(*pgconn.PgError))
 }
 
 // carryOut carries out the steps. again means that the rest needs a new plan.
@@ -76,7 +70,7 @@ func (r *Recovery) carryOut(ctx context.Context, done *Result) (again bool, err 
 		case incident.FixPublication:
 			again, err = r.fixPublication(ctx, step.SQL)
 		case incident.Accept:
-			err = r.accepted.ApplyToRestore(ctx, r.lock)
+			err = r.accepted.ApplyToRestore(ctx, r.lock, r.State.LostRowsGoFirst())
 		case incident.CreateStream:
 			err = r.accepted.CreateStreams(ctx, r.lock)
 		case incident.DropSlot:
@@ -89,7 +83,7 @@ func (r *Recovery) carryOut(ctx context.Context, done *Result) (again bool, err 
 			}
 		case incident.Verify:
 			if r.Has(incident.Replay) { // a repair has compared already
-				err = r.restore(ctx, done, r.afterReplay())
+				err = r.restore(ctx, done, repair.CheckRecovery)
 			}
 		case incident.DismissDeleted:
 			err = r.dismissDeleted(ctx)
@@ -177,7 +171,7 @@ func (r *Recovery) fixPublication(ctx context.Context, statement string) (again 
 	return now.Publication.SQL != "" || now.Slot != r.State.Slot || now.Rival != "", nil
 }
 
-// replay runs a bridge in this process until it has created the slot and published the missing rows. It sets r.lastReplay, which restore needs. An
+// replay runs a bridge in this process until it has a slot, and has published the missing rows. It sets r.lastReplay, which restore needs. An
 // interrupted bridge need not return an error, so ctx is checked too.
 func (r *Recovery) replay(ctx context.Context, done *Result) error {
 	o := &oldrows.ReplayOptions{Window: r.comparison(!r.o.Dismiss).Window, Unordered: true, Rate: r.o.Rate, Progress: r.o.Progress, Memory: &r.memory}
@@ -188,17 +182,9 @@ func (r *Recovery) replay(ctx context.Context, done *Result) error {
 	if err := relay.Replay(ctx, r.verifier.Source, o, r.lock); err != nil {
 		return err
 	}
-	r.State.KeepsSlot = o.Result.KeptSlot // the plan cannot know of a second attempt within this process
+	done.KeptSlot = o.Result.KeptSlot
 	done.Published += o.Result.Missing - o.Result.Parked
 	return ctx.Err()
-}
-
-// afterReplay returns what is left to do after a replay.
-func (r *Recovery) afterReplay() repair.Purpose {
-	if r.State.KeepsSlot {
-		return repair.Recover
-	}
-	return repair.CheckRecovery
 }
 
 // restore makes the last repair. If the plan has not compared all rows, that repair first completes it with replan. State.OnlyGap
@@ -213,7 +199,7 @@ func (r *Recovery) restore(ctx context.Context, done *Result, why repair.Purpose
 	if r.Has(incident.Replay) && r.o.OnFlow != nil {
 		o.OnCaughtUp = sync.OnceFunc(r.o.OnFlow)
 	}
-	gapCameFirst := r.State.OnlyGap && !r.State.KeepsSlot
+	gapCameFirst := r.State.OnlyGap
 	if r.State.OnlyGap || !r.State.Counted {
 		why = repair.RecoverUncounted
 		o.Replan = func(found *missing.Found) error {

@@ -24,6 +24,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/pg/privilege"
 	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 // decodeFor is how long PostgreSQL may take to show that it cannot decode the slot.
@@ -139,7 +140,7 @@ func (r *Recovery) readOnce(ctx context.Context, stuck bool) error {
 			s.Slot, s.SlotWhy = incident.Stuck, why
 		}
 	}
-	s.KeepsSlot = s.KeepsSlot && s.Slot != incident.Stuck
+	s.SlotIntact = s.SlotIntact && s.Slot != incident.Stuck
 
 	if _, err := r.verifier.LeaveOutDropped(ctx); err != nil {
 		return err
@@ -203,6 +204,11 @@ func (r *Recovery) readOutboxes(ctx context.Context) error {
 	described, err := r.verifier.Source.Describe(ctx, sql)
 	if err != nil {
 		return err
+	}
+
+	if r.State.Slot == incident.Free {
+		free, _ := slot.FreeWalsenders(ctx, sql, r.State.SlotName) // if the role may not ask, the slot's rows go first
+		r.State.OneWalsender = free < 2
 	}
 
 	for _, o := range r.verifier.Source.Outboxes {

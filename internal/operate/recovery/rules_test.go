@@ -30,7 +30,7 @@ func TestOnlyTheServersRefusalToDecodeShowsAStuckSlot(t *testing.T) {
 		{refusal, false},
 		{nil, false},
 	} {
-		if got := isStuck(c.err); got != c.want {
+		if got := slot.IsStuck(c.err); got != c.want {
 			t.Errorf("case %d: got %t", i, got)
 		}
 	}

@@ -1,6 +1,5 @@
-// Package oldrows publishes the outbox rows that are older than the replication slot. It reads them in the snapshot that the
-// slot exported when it was created, so together with the replication stream no row is missed. A first start publishes all of
-// them; a replay publishes those that the streams lack.
+// Package oldrows publishes the outbox rows that the replication slot will not send, before any row that it does. It reads them in a
+// Snapshot. A first start publishes all of them; a replay publishes those that the streams lack.
 package oldrows
 
 import (
@@ -17,13 +16,11 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
-	"github.com/tidegate-cdc/tidegate/publish"
-	"github.com/tidegate-cdc/tidegate/slot"
 )
 
-// CopyAll publishes every pending row that the slot's snapshot sees. It is a pipeline.OldRows.
-func CopyAll(ctx context.Context, s *pipeline.Session, from *slot.Created, _ publish.Checkpoint) error {
-	return withSnapshot(ctx, s, from, func(tx pgx.Tx) error {
+// CopyAll publishes every pending row of a snapshot.
+func CopyAll(ctx context.Context, s *pipeline.Session, from *Snapshot) error {
+	return from.read(ctx, s.Resources.Source, func(tx pgx.Tx) error {
 		if _, err := tx.Exec(ctx, outboxsql.Savepoint); err != nil {
 			return err
 		}
@@ -34,7 +31,7 @@ func CopyAll(ctx context.Context, s *pipeline.Session, from *slot.Created, _ pub
 		}
 
 		var count int64
-		c := copier{session: s, late: event.LateInitial}
+		c := copier{session: s, from: from, late: event.LateInitial}
 		for _, o := range s.Resources.Source.Outboxes {
 			err := readAndUnlock(ctx, s, tx, o, described.Fitting(o), func(row outboxsql.Row) error {
 				count++
@@ -42,6 +39,9 @@ func CopyAll(ctx context.Context, s *pipeline.Session, from *slot.Created, _ pub
 					s.Log.Info("initial copy", "rows", count, "table", o.Table.Name)
 				}
 				samples[o].drop(row.Binding, row.Values)
+				if held, err := c.isHeld(o, row); held || err != nil {
+					return err
+				}
 				return c.publish(ctx, o, row)
 			})
 			if warnIfRewritten(s.Log, err) { // the copy begins again, in a snapshot that lacks the deleted rows of every outbox
@@ -75,29 +75,27 @@ func readAndUnlock(ctx context.Context, s *pipeline.Session, tx pgx.Tx, o *sourc
 	return nil
 }
 
-// withSnapshot calls do with a transaction that sees the slot's exported snapshot.
-func withSnapshot(ctx context.Context, s *pipeline.Session, from *slot.Created, do func(pgx.Tx) error) error {
-	conn, err := s.Resources.Source.ConnectSQL(ctx, "snapshot")
-	if err != nil {
-		return err
-	}
-	defer source.CloseSQL(ctx, conn)
-	tx, err := outboxsql.Snapshot(ctx, conn, from.Snapshot)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = tx.Rollback(context.WithoutCancel(ctx)) }()
-	from.Release() // the transaction holds the snapshot now
-	return do(tx)
-}
-
 // copier passes rows that were read from their tables to the pipeline.
 type copier struct {
 	session *pipeline.Session
+	from    *Snapshot
+	// key is the buffer in which isHeld reads a row.
+	key event.Event
 	// late is the value of the header Tidegate-Late.
 	late string
 	// unnamed counts the rows without an id, by the hash of their values.
 	unnamed map[[sha256.Size]byte]int
+}
+
+// isHeld reports whether the slot will send a row. One without an id cannot be recognized. It cannot be published either, so it is only
+// parked twice.
+func (c *copier) isHeld(o *source.Outbox, row outboxsql.Row) (bool, error) {
+	if c.from.created != nil {
+		return false, nil
+	}
+	_ = row.Binding.Fill(&c.key, row.Values) // a row that cannot be published has a key too
+	held := c.from.holds(o.Table.Name, string(c.key.Key))
+	return held, c.from.held.err
 }
 
 func (c *copier) publish(ctx context.Context, o *source.Outbox, row outboxsql.Row) error {

@@ -1,6 +1,7 @@
 package oldrows
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -12,7 +13,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/accounting/repair"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
-	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
@@ -21,7 +21,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/retry"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
-	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 // ReplayOptions selects the rows that a replay publishes, and limits how fast.
@@ -47,86 +46,90 @@ type ReplayOptions struct {
 	Result ReplayResult
 }
 
-// CopyMissing publishes the rows of the slot's snapshot that the streams lack. left is the checkpoint that was written before the
-// slot was lost. It is a pipeline.OldRows, and sets r.Result before it publishes the first row.
-func (r *ReplayOptions) CopyMissing(ctx context.Context, s *pipeline.Session, from *slot.Created, left publish.Checkpoint) error {
-	return withSnapshot(ctx, s, from, func(tx pgx.Tx) error {
-		now, err := s.Resources.Source.ConnectSQL(ctx, "snapshot_now") // the connection that has exported the snapshot is closed by now
+// CopyMissing publishes the rows of a snapshot that the streams lack. left is the checkpoint with which the session began. It sets r.Result
+// before it publishes the first row.
+func (r *ReplayOptions) CopyMissing(ctx context.Context, s *pipeline.Session, from *Snapshot, left publish.Checkpoint) error {
+	return from.read(ctx, s.Resources.Source, func(tx pgx.Tx) error {
+		found, err := r.findMissing(ctx, s, from, &left)
 		if err != nil {
 			return err
-		}
-		defer source.CloseSQL(ctx, now)
-
-		facts, err := r.readFacts(ctx, s, &left)
-		if err != nil {
-			return err
-		}
-		scope := repair.Scope{Window: r.Window, OnlyMissing: true, Memory: r.Memory, Recent: true, Progress: r.report(s)}
-		c := repair.NewComparison(s.Resources.Source, repair.Replay, scope, facts)
-		c.Tx, c.Now, c.Upto = tx, now, from.ConsistentPoint
-		gap := c.Gap
-
-		outcome := repair.Outcome{Purpose: repair.Replay, Window: r.Window, Open: facts.Open}
-		found, err := r.compare(ctx, s, c, outcome.HasOtherGap())
-		if errors.As(err, new(*pgconn.PgError)) { // such as a rewritten table, after which the start is tried again
-			warnIfRewritten(s.Log, err)
-			return err
-		}
-		if err != nil {
-			return errorpolicy.FromNATS(err)
 		}
 		defer func() { _ = found.Close() }()
+		r.logResult(ctx, s, found, &left)
 
-		result, err := newResult(ctx, s.Resources, gap, found)
-		if err != nil {
-			return err
+		late := event.LateReplay
+		if left.HasIntactSlot() {
+			late = event.LateRepair
 		}
-		r.Result = result
-		if result.LeftOut > 0 {
-			s.Log.WarnContext(notice.InResult.Mark(ctx), "rows are left out: the streams lack them, but they may have been published before", "rows", result.LeftOut)
-		}
-
-		outcome.LeftOut = result.LeftOut
-		outcome.Partial = found.OnlyGap && !r.Window.Bounded() // otherwise the operator wants no older row
-		if outcome.Partial {
-			gap.Why = missing.NotCompared
-		}
-		if !outcome.ClosesGap() {
-			if err := keepOpen(ctx, s, now, gap); err != nil {
-				return err
-			}
-		}
-
-		s.Log.Info("rows missing from the streams", "rows", result.Missing, "not_examined", result.NotExamined)
-		for i := range found.Tables {
-			s.Log.WarnContext(notice.InResult.Mark(ctx), "events of the gap are lost if their rows were already deleted; they cannot be counted",
-				"table", found.Tables[i].Table, "since", gap.Since)
-			if n := found.Tables[i].WithoutID; n > 0 {
-				s.Log.Warn("rows without an id cannot be compared with the stream; they are not replayed", "table", found.Tables[i].Table, "rows", n)
-			}
-		}
-		return r.publish(ctx, s, tx, found)
+		return r.publish(ctx, &copier{session: s, from: from, late: late}, tx, found)
 	})
 }
 
-// LeaveGapOpen takes the place of CopyMissing if the replay keeps its slot: see pipeline.ReplayKeepsSlot. It publishes no row. Without the
-// slot's snapshot, it could not tell the rows of the gap from those that the slot is about to send.
-func (r *ReplayOptions) LeaveGapOpen(ctx context.Context, s *pipeline.Session, _ *slot.Created, left publish.Checkpoint) error {
-	r.Result = ReplayResult{KeptSlot: true}
-	if len(s.Resources.Source.Kept()) == 0 { // no repair could publish a row
-		return nil
+// findMissing compares, sets r.Result, and records the gap unless the missing rows will close it. The caller closes the result.
+func (r *ReplayOptions) findMissing(ctx context.Context, s *pipeline.Session, from *Snapshot, left *publish.Checkpoint) (*missing.Found, error) {
+	src := s.Resources.Source
+	hasOtherUse := len(src.Tables) > 0 || r.Window.Recovery || from.created == nil
+	if err := src.RequireKeptRows("replay"); err != nil && !hasOtherUse {
+		return nil, err
 	}
-
-	now, err := s.Resources.Source.ConnectSQL(ctx, "snapshot_now")
+	now, err := src.ConnectSQL(ctx, "snapshot_now")
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer source.CloseSQL(ctx, now)
+	facts, err := r.readFacts(ctx, s, left)
+	if err != nil {
+		return nil, err
+	}
+	scope := repair.Scope{Window: r.Window, OnlyMissing: true, Memory: r.Memory, Recent: true, Progress: r.report(s)}
+	c := repair.NewComparison(src, repair.Replay, scope, facts)
+	c.Tx, c.Now, c.Upto = from.tx, now, from.upto
+	c.InSlot = from.holds
 
-	s.Log.WarnContext(notice.InResult.Mark(ctx), "the interrupted replay keeps its slot, which alone has the events of deleted rows; the rows of the gap are not published yet",
-		"hint", records.GapHint)
-	gap := records.LostSlotGap(&left, history.HorizonOf(&left))
-	return keepOpen(ctx, s, now, &gap)
+	outcome := repair.Outcome{Purpose: repair.Replay, Window: r.Window, Open: facts.Open}
+	r.Whole = r.Whole || left.HasIntactSlot() // a stream may have lost rows of any age
+	found, err := r.compare(ctx, s, c, outcome.HasOtherGap())
+	if errors.As(err, new(*pgconn.PgError)) { // such as a rewritten table, after which the start is tried again
+		warnIfRewritten(s.Log, err)
+		return nil, err
+	}
+	if err != nil {
+		return nil, errorpolicy.FromNATS(err)
+	}
+
+	outcome.LeftOut = found.LeftOut()
+	outcome.Partial = found.OnlyGap && !r.Window.Bounded() // otherwise the operator wants no older row
+	if outcome.Partial {
+		c.Gap.Why = missing.NotCompared
+	}
+	r.Result, err = newResult(ctx, s.Resources, c.Gap, found)
+	r.Result.KeptSlot = from.created == nil
+	err = cmp.Or(from.held.err, err)
+	if err == nil && !outcome.ClosesGap() && !left.HasIntactSlot() { // with an intact slot, the gap is recorded already
+		err = keepOpen(ctx, s, now, c.Gap)
+	}
+	if err != nil {
+		return nil, errors.Join(err, found.Close())
+	}
+	return found, nil
+}
+
+// logResult says what the replay is about to publish, and what it cannot.
+func (r *ReplayOptions) logResult(ctx context.Context, s *pipeline.Session, found *missing.Found, left *publish.Checkpoint) {
+	inResult := notice.InResult.Mark(ctx)
+	if n := r.Result.LeftOut; n > 0 {
+		s.Log.WarnContext(inResult, "rows are left out: the streams lack them, but they may have been published before", "rows", n)
+	}
+	s.Log.Info("rows missing from the streams", "rows", r.Result.Missing, "not_examined", r.Result.NotExamined)
+	for i := range found.Tables {
+		t := &found.Tables[i]
+		if !left.HasIntactSlot() {
+			s.Log.WarnContext(inResult, "events of the gap are lost if their rows were already deleted; they cannot be counted", "table", t.Table, "since", r.Result.Gap.Since)
+		}
+		if t.WithoutID > 0 {
+			s.Log.Warn("rows without an id cannot be compared with the stream; they are not replayed", "table", t.Table, "rows", t.WithoutID)
+		}
+	}
 }
 
 // keepOpen records a gap that the replay does not close.
@@ -179,11 +182,8 @@ func (r *ReplayOptions) beforeAll(ctx context.Context, s *pipeline.Session, c mi
 // readFacts reads the records for a comparison. An outbox that cannot be replayed is logged and left out.
 func (r *ReplayOptions) readFacts(ctx context.Context, s *pipeline.Session, left *publish.Checkpoint) (facts repair.Facts, err error) {
 	src, conn := s.Resources.Source, s.Resources.Conn
-	if err := src.RequireKeptRows("replay"); err != nil && len(src.Tables) == 0 && !r.Window.Recovery {
-		return facts, err
-	}
 	for _, out := range src.Outboxes {
-		if err := out.Replayable(); err != nil {
+		if err := out.Replayable(); err != nil && !left.HasIntactSlot() {
 			s.Log.Error("outbox is not replayed; its events since the checkpoint may be lost", "table", out.Table.Name, "reason", err.Error(),
 				"since", left.CommittedAt, "hint", "let the application write them again")
 		}
@@ -204,11 +204,11 @@ func (r *ReplayOptions) readFacts(ctx context.Context, s *pipeline.Session, left
 }
 
 // publish publishes the rows that were found missing, at the configured rate.
-func (r *ReplayOptions) publish(ctx context.Context, s *pipeline.Session, tx pgx.Tx, found *missing.Found) error {
+func (r *ReplayOptions) publish(ctx context.Context, c *copier, tx pgx.Tx, found *missing.Found) error {
+	s := c.session
 	var count int64
 	began := time.Now()
 	report := r.report(s)
-	c := copier{session: s, late: event.LateReplay}
 	for _, out := range s.Resources.Source.Kept() {
 		err := found.ReadMissing(ctx, tx, out.Table.Name, s.Resources.Conn.MaxPayload(), func(row outboxsql.Row) error {
 			count++

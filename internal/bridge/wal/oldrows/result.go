@@ -12,7 +12,7 @@ import (
 
 // ReplayResult describes what a replay has found and published.
 type ReplayResult struct {
-	// Gap is the gap whose rows CopyMissing has published, and Streams holds the state of each outbox's stream before that.
+	// Gap is the gap whose rows CopyMissing has published, or nil, and Streams holds the state of each outbox's stream before that.
 	Gap     *missing.Gap
 	Streams []publish.State
 	// Missing counts the rows that the streams lacked, and LeftOut the further rows that they lack and that were not published.
@@ -21,7 +21,7 @@ type ReplayResult struct {
 	NotExamined int64
 	// Parked is set by CountParked: how many of the missing rows were parked instead of stored.
 	Parked int64
-	// KeptSlot means that the replay has published nothing, and leaves the rows of its gap to a repair. The other fields are then zero.
+	// KeptSlot means that the replay has found a usable slot, and has not created one.
 	KeptSlot bool
 
 	// bucketEnd is the last revision in the bucket of parked rows before the first row was published.
@@ -55,9 +55,6 @@ func (r *ReplayResult) IsPushedOut(later *missing.Found) bool {
 // CountParked sets Parked to the number of rows that were read from an outbox, and whose entries were written during the replay. That includes
 // an older entry that was written again, because it compares Revision and not Queue. It is called after the replay.
 func (r *ReplayResult) CountParked(ctx context.Context, res *instance.Resources) error {
-	if r.KeptSlot {
-		return nil
-	}
 	rows, err := parking.List(ctx, res.Conn, res.Config.Source.Name)
 	if err != nil {
 		return errorpolicy.FromNATS(err)

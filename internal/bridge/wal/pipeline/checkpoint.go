@@ -181,6 +181,7 @@ func (s *Session) progress(now time.Time) pendingCheckpoint {
 	}
 	if s.copied() {
 		point.Phase = ""
+		point.IntactAt = 0
 	}
 
 	point.Parked = s.parker.Checkpoint()

@@ -16,7 +16,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
-	"github.com/tidegate-cdc/tidegate/slot"
 )
 
 // Rows from the slot wait until the checkpoint records the end of the initial copy, so that checkpoint must not wait for
@@ -26,7 +25,7 @@ func TestCheckpointAfterTheInitialCopyIsWrittenAtOnce(t *testing.T) {
 		s := unconnectedSession()
 		now := time.Now()
 		s.Resources.Link, s.o.Postgres.Drift = liveness.NewLink(), drift.New(s.Resources.Source)
-		s.saved.Phase, s.savedAt, s.snapshot = "copying", now, &slot.Created{ConsistentPoint: 7}
+		s.saved.Phase, s.savedAt, s.oldUpTo = "copying", now, 7
 		s.Resources.Link.Back()
 		s.Spawn = func(func(context.Context)) {}
 		if finished {

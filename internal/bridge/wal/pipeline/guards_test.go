@@ -71,7 +71,7 @@ func TestACheckpointEndsACopyOnlyWhenItsRowsAreStored(t *testing.T) {
 	for copiedUpTo, want := range map[decoder.LSN]string{7: "", 8: PhaseReplay} {
 		s := linkedSession()
 		s.saved.Phase = PhaseReplay
-		s.snapshot = &slot.Created{ConsistentPoint: copiedUpTo}
+		s.oldUpTo = copiedUpTo
 		if got := s.nextCheckpoint(time.Now()).checkpoint.Phase; got != want {
 			t.Errorf("with a copy up to %v, the phase is %q, want %q", copiedUpTo, got, want)
 		}

@@ -6,12 +6,10 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 	"github.com/tidegate-cdc/tidegate/publish"
-	"github.com/tidegate-cdc/tidegate/slot"
 )
 
-// OldRows publishes rows that are older than the slot. It reads them in the snapshot that the slot has exported, and releases that
-// as soon as possible. left is the checkpoint with which the session began.
-type OldRows func(ctx context.Context, s *Session, from *slot.Created, left publish.Checkpoint) error
+// OldRows publishes rows that the slot will not send. left is the checkpoint with which the session began.
+type OldRows func(ctx context.Context, s *Session, left publish.Checkpoint) error
 
 // ErrReplayed ends a session with ReplayOnly after a successful replay.
 var ErrReplayed = errors.New("replay complete")
@@ -19,12 +17,11 @@ var ErrReplayed = errors.New("replay complete")
 // copySnapshot publishes older rows first. No row is taken from the replication stream until all of them are stored and the
 // checkpoint records that.
 func (s *Session) copySnapshot(ctx context.Context, left publish.Checkpoint) error {
-	defer s.snapshot.Release()
-	if err := s.o.OldRows(ctx, s, s.snapshot, left); err != nil {
+	if err := s.o.OldRows(ctx, s, left); err != nil {
 		return err
 	}
 
-	s.in.Put(inflight.Item{Milestone: s.snapshot.ConsistentPoint, LastCommit: s.snapshot.ConsistentPoint})
+	s.in.Put(inflight.Item{Milestone: s.oldUpTo, LastCommit: s.oldUpTo})
 	return nil
 }
 
@@ -46,5 +43,5 @@ func (s *Session) PublishOld(r *inflight.Row) {
 
 // copied reports whether everything older than the slot is stored.
 func (s *Session) copied() bool {
-	return s.snapshot == nil || s.tracker.confirmable >= s.snapshot.ConsistentPoint
+	return s.tracker.confirmable >= s.oldUpTo
 }

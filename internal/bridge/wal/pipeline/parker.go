@@ -89,7 +89,7 @@ func (s *Session) IsParkingFull() bool { return s.parkingFull.Load() }
 // Saved returns the last checkpoint that was written to NATS.
 func (s *Session) Saved() publish.Checkpoint { return s.saved }
 
-// IsReplay reports whether the session publishes the rows that the streams lack after a slot was lost.
+// IsReplay reports whether the session publishes the rows that the streams lack, before those of the slot.
 func (s *Session) IsReplay() bool { return s.o.Mode == ModeReplay }
 
 // ConfirmLoss calls publish.ConfirmLoss. After check has reported a loss once, no LSN is confirmed until it finds none.

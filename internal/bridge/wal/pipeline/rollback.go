@@ -35,7 +35,7 @@ func (r *receiver) checkRollback() error {
 func (s *Session) checkpointTime(now time.Time) time.Time {
 	covered := s.receiver.storedUpTo
 	passed := covered.IsZero() || s.receiver.reachedStored.Load() || max(s.confirmed, s.tracker.confirmable) > covered.Commit
-	if passed || s.snapshot != nil {
+	if passed || s.oldUpTo != 0 {
 		return now
 	}
 	return s.saved.WrittenAt.Add(time.Microsecond)

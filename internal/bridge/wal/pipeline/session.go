@@ -64,10 +64,18 @@ type Options struct {
 
 	Postgres Postgres
 	Parker   func(*Session) Parker
-	// OldRows publishes the rows that are older than the slot, in the modes that read tables.
+	// OldRows is nil unless rows are published before those of the slot.
 	OldRows OldRows
 	// ReplayOnly ends the session with ErrReplayed once all rows older than the slot are stored.
 	ReplayOnly bool
+}
+
+// BeginsAt returns the slot's position before the session. Created or Found must be set.
+func (o *Options) BeginsAt() decoder.LSN {
+	if o.Created != nil {
+		return o.Created.ConsistentPoint
+	}
+	return o.Found.Confirmed
 }
 
 // Session publishes rows for as long as this process holds the slot. Only the goroutine of publishLoop uses the publisher, the
@@ -76,8 +84,8 @@ type Session struct {
 	Resources *instance.Resources
 	Log       *slog.Logger
 	o         Options
-	// snapshot is set if rows older than the slot are published first. They are read from it.
-	snapshot *slot.Created
+	// oldUpTo is the slot's position if older rows are published first, and otherwise 0.
+	oldUpTo decoder.LSN
 
 	// slot is the configuration with which this session reads the slot.
 	slot slot.Config
@@ -181,11 +189,8 @@ func NewSession(b *instance.Resources, o Options) *Session {
 		barriers:      map[*source.Outbox]*barrier{},
 		Discarded:     func(string) {},
 	}
-	if o.Mode.ReadsTables() {
-		s.snapshot = o.Created
-		if o.Created == nil { // a replay keeps its slot, which has no snapshot any more
-			s.snapshot = &slot.Created{ConsistentPoint: o.Found.Confirmed}
-		}
+	if o.OldRows != nil {
+		s.oldUpTo = o.BeginsAt()
 	}
 	s.parker = o.Parker(s)
 	s.bucket = b.Bucket
@@ -379,7 +384,7 @@ func (s *Session) publish(ctx context.Context, start func(func(context.Context) 
 		"hint", "to see an event: tidegate explain ID, or tidegate console")
 	s.showUnreadable()
 
-	if s.snapshot != nil {
+	if s.oldUpTo != 0 {
 		left := s.saved // a copy, because the loop changes s.saved
 		start(func(ctx context.Context) error { return s.copySnapshot(ctx, left) })
 	} else {

@@ -21,8 +21,8 @@ import (
 // acquireSlot connects, and starts replication from the slot. PostgreSQL lets only one connection read a slot, so from
 // here on no other instance publishes for this source. That is why the checkpoint is read only afterwards.
 //
-// If this start has created the slot, acquireSlot checks that no other instance has dropped or replaced it since. Rows
-// committed between our snapshot and the creation of another slot would be in neither of them, and would be lost.
+// If this start has created the slot, or has a snapshot for it, acquireSlot checks that no other instance has dropped,
+// replaced or moved it since. Rows between our snapshot and another position would be in neither, and would be lost.
 //
 // The connection may be open even after an error, and the caller closes it.
 func (s *Session) acquireSlot(ctx context.Context) error {
@@ -43,13 +43,13 @@ func (s *Session) acquireSlot(ctx context.Context) error {
 	if s.confirmed, err = stream.Start(ctx); err == nil {
 		s.Walsender = stream.Walsender()
 	}
-	if s.o.Created == nil {
+	if s.o.Created == nil && s.oldUpTo == 0 {
 		return err
 	}
 	dropped := errorpolicy.IsMissingSlot(err)
-	replaced := err == nil && s.confirmed != s.o.Created.ConsistentPoint
+	replaced := err == nil && s.confirmed != s.o.BeginsAt()
 	if dropped || replaced {
-		return fmt.Errorf("acquire slot %s: it was dropped or replaced after its creation: %w", s.source().Slot.Slot, errorpolicy.ErrConcurrentStart)
+		return fmt.Errorf("acquire slot %s: it was dropped or replaced during this start: %w", s.source().Slot.Slot, errorpolicy.ErrConcurrentStart)
 	}
 	return err
 }
@@ -191,8 +191,8 @@ func (s *Session) firstCheckpoint(ctx context.Context, cp *publish.Checkpoint, m
 	return &first, errorpolicy.FromNATS(s.saveCheckpoint(ctx, &first))
 }
 
-// replayCheckpoint saves the first checkpoint after a lost slot was replaced. It keeps the old checkpoint's Position,
-// because the rows up to there are stored or parked. But Confirmable jumps to the LSN at which the new slot begins.
+// replayCheckpoint saves the first checkpoint of a replay. It keeps the old checkpoint's Position,
+// because the rows up to there are stored or parked. But Confirmable jumps to the LSN at which the slot begins.
 // That loses nothing, because the replay publishes the rows in between from the tables.
 func (s *Session) replayCheckpoint(ctx context.Context, cp *publish.Checkpoint, srv *history.Server) (*publish.Checkpoint, error) {
 	if cp == nil || cp.Phase != PhaseReplay {

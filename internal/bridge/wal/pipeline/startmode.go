@@ -8,7 +8,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
-	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -17,9 +16,9 @@ import (
 const (
 	// PhaseCreating means that the slot is being created. Older rows are not published.
 	PhaseCreating = "creating"
-	// PhaseInitial means that rows older than the slot are being published from its snapshot.
+	// PhaseInitial means that rows older than the slot are being published.
 	PhaseInitial = "initial"
-	// PhaseReplay means that a new slot replaces a lost one, and missing rows are being published from its snapshot.
+	// PhaseReplay means that the rows which the streams lack are being published, before any row of the slot.
 	PhaseReplay = "replay"
 )
 
@@ -33,28 +32,34 @@ const (
 	ModeAdopt
 	// ModeCreate creates the slot and begins there.
 	ModeCreate
-	// ModeCopy creates the slot, publishes the older rows from its snapshot, and then begins there.
+	// ModeCopy publishes the rows that the slot will not send, and then begins at the slot.
 	ModeCopy
-	// ModeReplay is like ModeCopy, but publishes only the older rows that the streams lack. ReplayKeepsSlot has an exception.
+	// ModeReplay is like ModeCopy, but publishes only those that the streams lack.
 	ModeReplay
 )
 
-// MakesSlot reports whether the start creates the slot, unless ReplayKeepsSlot says otherwise.
+// MakesSlot reports whether the start creates the slot, unless KeepsSlot says otherwise.
 func (s StartMode) MakesSlot() bool { return s == ModeCreate || s == ModeCopy || s == ModeReplay }
 
 // ReadsTables reports whether the start publishes rows from the tables.
 func (s StartMode) ReadsTables() bool { return s == ModeCopy || s == ModeReplay }
 
-// ReplayKeepsSlot reports whether an interrupted replay must go on with the slot that it has created. That is so if the application deletes
-// the rows of an outbox: only that slot has the events since its creation. Its snapshot is gone, so the replay then publishes no row, and
-// leaves its gap open for a repair. found and cp may be nil.
+// KeepsSlot reports whether an unfinished copy or replay goes on with the slot that exists. A usable slot is never dropped, because it
+// may have the only copy of a deleted row. found and cp may be nil.
 //
-// A slot that is behind the checkpoint is not the replay's own. It may be a standby's copy of the old slot, and would repeat replayed rows.
-func ReplayKeepsSlot(src *source.Source, found *slot.State, cp *publish.Checkpoint) bool {
-	if cp == nil || cp.Phase != PhaseReplay || found == nil || found.Lost() {
+// A slot that is behind the checkpoint is not the one that the rows were published for. It may be a standby's copy of a former slot, and
+// would repeat them. An intact slot may be behind, because a restart of the server can set it back.
+func KeepsSlot(found *slot.State, cp *publish.Checkpoint) bool {
+	if cp == nil || found == nil || found.Lost() {
 		return false
 	}
-	return len(src.LeftOut()) > 0 && found.Confirmed >= cp.Confirmable
+	isUnfinished := cp.Phase == PhaseInitial || cp.Phase == PhaseReplay
+	return isUnfinished && (found.Confirmed >= cp.Confirmable || IsIntact(found, cp))
+}
+
+// IsIntact reports whether a replay is under way because of a loss in NATS alone, so that the slot has missed no row. found and cp may be nil.
+func IsIntact(found *slot.State, cp *publish.Checkpoint) bool {
+	return cp.HasIntactSlot() && found != nil && !found.Lost() && found.Confirmed <= cp.IntactAt
 }
 
 // hasHistory reports whether the start continues what earlier sessions have published, which the server must then have too.
@@ -98,6 +103,7 @@ func SavePhase(ctx context.Context, lock *slotlock.Lock, r *instance.Resources, 
 		}
 	}
 	cp.Phase = next.Phase()
+	cp.IntactAt = 0
 	cp.Server = r.Server.Encode()
 	cp.WrittenAt = time.Now()
 	return errorpolicy.FromNATS(r.Checkpoints.Save(ctx, lock, cp))

@@ -2,7 +2,6 @@ package start_test
 
 import (
 	"context"
-	"log/slog"
 	"regexp"
 	"slices"
 	"strings"
@@ -12,9 +11,6 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/tidegate-cdc/tidegate/internal/accounting/repair"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/verify"
-	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
@@ -201,7 +197,6 @@ func TestInterruptedFirstStartKeepsEventsOfDeletedRows(t *testing.T) {
 	}
 }
 
-// The test follows the hint of the error.
 func TestInterruptedCopyOfDeletedAndOlderRowsLosesNeither(t *testing.T) {
 	pg := testkit.SharedPostgres(t)
 	url := pg.PlainDatabase(t)
@@ -210,31 +205,8 @@ func TestInterruptedCopyOfDeletedAndOlderRowsLosesNeither(t *testing.T) {
 	testkit.Exec(t, url, inprocess.InsertRow)
 	cfg := inprocess.LeastPrivilegeConfig(t, pg, url, nats, deletingConfig+"slot: {snapshot: publish}\n")
 	interruptFirstStart(t, url, cfg)
-	if err := inprocess.Start(t, cfg).Wait(t, 20*time.Second); exitcode.Code(err) != exitcode.Usage || !strings.Contains(exitcode.Hint(err), "slot.snapshot to skip") {
-		t.Fatalf("ended with %v (hint %q)", err, exitcode.Hint(err))
-	}
-	cfg.Slot.Snapshot = "skip"
 	b := inprocess.Start(t, cfg)
-	js := nats.JetStream(t)
-	testkit.Eventually(t, 20*time.Second, func() bool { return inprocess.Messages(t, js, "OUTBOX") == 1 }, "the event of the deleted row is stored")
-	kept := *cfg
-	kept.Outboxes = slices.Clone(cfg.Outboxes)
-	kept.Outboxes[0].Rows = "kept"
-	v, err := verify.New(&kept, slog.New(slog.NewTextHandler(t.Output(), nil)))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer v.Close()
-	r, err := v.Repair(t.Context(), repair.Chosen, verify.RepairOptions{
-		Options: verify.Options{Window: missing.Window{All: true}, Timeout: time.Minute}, Late: "repair",
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = r.Close() }()
-	if n := inprocess.Messages(t, js, "OUTBOX"); n != 2 {
-		t.Errorf("%d messages are stored, not 2", n)
-	}
+	testkit.Eventually(t, 20*time.Second, func() bool { return inprocess.Messages(t, nats.JetStream(t), "OUTBOX") == 2 }, "both events are stored")
 	if err := b.End(t); err != nil {
 		t.Fatal(err)
 	}

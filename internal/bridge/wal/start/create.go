@@ -16,27 +16,16 @@ import (
 	"github.com/tidegate-cdc/tidegate/slot"
 )
 
-// createSlot creates the publication and the slot. A slot that the start has found is dropped first. Either an initial copy or a replay
-// was interrupted, so nothing was ever confirmed on that slot and its snapshot is gone, or the slot is lost and a replay reuses its
-// name. A slot that another instance has created since is not dropped. It replaces found.sql.
+// createSlot creates the publication and the slot. A slot that the start has found is not usable, and is dropped first. One that another
+// instance has created since is not dropped. It replaces found.sql.
 func (s *Starter) createSlot(ctx context.Context, lock *slotlock.Lock, next pipeline.StartMode, found *findings) (*slot.Created, error) {
-	sql, srv := found.sql, found.server
+	srv := found.server
 	if next != pipeline.ModeCreate && srv.Slot != nil {
 		if err := s.dropInspectedSlot(ctx, lock, srv.Slot); err != nil {
 			return nil, err
 		}
 	}
-	if err := lock.Check(ctx); err != nil {
-		return nil, err
-	}
-	known := publishedBefore(next, found.checkpoint)
-	if err := s.source.EnsureRemaining(ctx, sql, known, s.source.Slot.Tables, s.config.Slot.Create); err != nil {
-		return nil, err
-	}
-	if err := s.source.EnsureFeatures(ctx, sql, known, s.config.Slot.Create); err != nil {
-		return nil, err
-	}
-	if err := s.drift.Begin(ctx, sql, srv, nil); err != nil {
+	if err := s.ensurePublications(ctx, lock, next, found); err != nil {
 		return nil, err
 	}
 
@@ -52,12 +41,28 @@ func (s *Starter) createSlot(ctx context.Context, lock *slotlock.Lock, next pipe
 
 	connecting, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 	defer cancel()
-	if sql, err = s.source.ConnectSQL(connecting, "setup"); err != nil {
+	sql, err := s.source.ConnectSQL(connecting, "setup")
+	if err != nil {
 		created.Release()
 		return nil, err
 	}
 	found.sql = sql
 	return created, nil
+}
+
+// ensurePublications creates the publications if they are missing, and takes their present state as the baseline for drift.
+func (s *Starter) ensurePublications(ctx context.Context, lock *slotlock.Lock, next pipeline.StartMode, found *findings) error {
+	if err := lock.Check(ctx); err != nil {
+		return err
+	}
+	known := publishedBefore(next, found.checkpoint)
+	if err := s.source.EnsureRemaining(ctx, found.sql, known, s.source.Slot.Tables, s.config.Slot.Create); err != nil {
+		return err
+	}
+	if err := s.source.EnsureFeatures(ctx, found.sql, known, s.config.Slot.Create); err != nil {
+		return err
+	}
+	return s.drift.Begin(ctx, found.sql, found.server, nil)
 }
 
 // dropInspectedSlot drops the slot, unless another instance has replaced or moved it since it was inspected.

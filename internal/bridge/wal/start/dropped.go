@@ -32,9 +32,5 @@ func (s *Starter) showDeparted(o *pipeline.Options) {
 		return
 	}
 	s.res.ShowAbsentFeatures(o.Catalog)
-	if o.Created != nil {
-		s.res.ShowDropped(o.Catalog, o.Created.ConsistentPoint)
-	} else {
-		s.res.ShowDropped(o.Catalog, o.Found.Confirmed)
-	}
+	s.res.ShowDropped(o.Catalog, o.BeginsAt())
 }

@@ -35,10 +35,6 @@ func (s *Starter) MayReplaceSlot() bool {
 
 func (s *Starter) replayOnly() bool { return s.Replay != nil && !s.Replay.Follow }
 
-func (s *Starter) replayKeepsSlot(found *findings) bool {
-	return pipeline.ReplayKeepsSlot(s.source, found.server.Slot, found.checkpoint)
-}
-
 // replayOptions returns s.Replay. A replay because of slot.on_lost uses the defaults.
 func (s *Starter) replayOptions() *oldrows.ReplayOptions {
 	if s.Replay != nil {

@@ -15,7 +15,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/source"
-	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
 	"github.com/tidegate-cdc/tidegate/publish"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -47,30 +46,20 @@ func (s *Starter) runSession(ctx context.Context, lock *slotlock.Lock, next pipe
 	s.drift.Recall(publishedBefore(next, cp))
 	s.drift.MayHaveParked = s.mayHaveParked
 
-	// 2. Create the slot, or check the publications of the existing slot.
-	if next.MakesSlot() && !s.replayKeepsSlot(found) {
-		// If an earlier replay has published the rows of an open gap, record that first. Only the checkpoint's empty
-		// phase shows that this replay has ended, and SavePhase is about to set a phase.
-		if _, err := s.res.Records().Under(lock).NarrowGap(ctx); kvrecord.UnlessDamaged(err) != nil {
-			return err
-		}
-		if err := pipeline.SavePhase(ctx, lock, s.res, cp, next, streams); err != nil {
-			return err
-		}
-		created, err := s.createSlot(ctx, lock, next, found)
-		if err != nil {
-			return err
-		}
-		defer created.Release()
-		o.Created = created
-	} else if err := s.prepareExistingSlot(ctx, &o, found); err != nil {
+	// 2. Create the slot, or check the publications of the existing slot. Take the snapshot of the rows that go first.
+	snapshot, err := s.prepareSlot(ctx, lock, &o, found)
+	if err != nil {
 		return err
+	}
+	if snapshot != nil {
+		defer snapshot.Close(ctx)
+		o.OldRows = s.oldRows(next, snapshot)
 	}
 
 	// 3. Record the boundary of each outbox, which says which of its rows the slot will never send, such as the rows
 	// that are older than the slot. That is known only once the slot exists.
 	sql := found.sql
-	boundaries := s.prepareBoundaries(sql, &o, cp)
+	boundaries := s.prepareBoundaries(sql, &o, cp, snapshot)
 	var described source.Described // as of the moment when the slot was created or won
 	o.BeforeRows = func(ctx context.Context) {
 		defer found.closeSQL(ctx) // the session does not need this connection afterwards
@@ -122,7 +111,7 @@ func (s *Starter) runSession(ctx context.Context, lock *slotlock.Lock, next pipe
 	s.Observer.BeforeSession()
 	err = session.Run(ctx)
 	s.rememberEnd(session, err)
-	if o.Created != nil && session.Walsender.PID != 0 {
+	if next.MakesSlot() && session.Walsender.PID != 0 {
 		s.usedOwnSlot = true
 	}
 	return err
@@ -140,17 +129,11 @@ func (s *Starter) sessionOptions(lock *slotlock.Lock, next pipeline.StartMode, f
 		Unreadable:   found.schemaErr,
 		FeaturesFrom: s.featuresFrom,
 		Parker:       parker.New,
-		OldRows:      oldrows.CopyAll,
 		ReplayOnly:   s.replayOnly(),
 		Postgres: pipeline.Postgres{
 			Connect: found.connectSlot(lock), WatchShutdown: watchShutdown, Drift: s.drift, Tables: s.tableWatcher, Server: s.drift,
 			HasLostFeatures: s.drift.HasLostFeatures,
 		},
-	}
-	if s.replayKeepsSlot(found) {
-		o.OldRows = s.replayOptions().LeaveGapOpen
-	} else if next == pipeline.ModeReplay {
-		o.OldRows = s.replayOptions().CopyMissing
 	}
 	if srv.Slot != nil && cp != nil {
 		o.PreviousEnd = drift.Point{At: cp.CommittedAt, LSN: srv.Slot.Confirmed}
@@ -158,18 +141,14 @@ func (s *Starter) sessionOptions(lock *slotlock.Lock, next pipeline.StartMode, f
 	return o
 }
 
-// prepareExistingSlot checks the publications of an existing slot. If the slot is resumed, they are also compared with
-// their state in the checkpoint. A slot that is adopted for the first time has no such saved state.
-func (s *Starter) prepareExistingSlot(ctx context.Context, o *pipeline.Options, found *findings) error {
-	if err := s.source.EnsureFeatures(ctx, found.sql, publishedBefore(o.Mode, found.checkpoint), false); err != nil {
-		return err
+// oldRows returns the function that publishes the rows of a snapshot.
+func (s *Starter) oldRows(mode pipeline.StartMode, from *oldrows.Snapshot) pipeline.OldRows {
+	return func(ctx context.Context, session *pipeline.Session, left publish.Checkpoint) error {
+		if mode == pipeline.ModeReplay {
+			return s.replayOptions().CopyMissing(ctx, session, from, left)
+		}
+		return oldrows.CopyAll(ctx, session, from)
 	}
-	var saved *publish.Checkpoint
-	if o.Mode == pipeline.ModeResume {
-		saved = found.checkpoint
-		o.Baseline = saved.Catalog
-	}
-	return s.drift.Begin(ctx, found.sql, found.server, saved)
 }
 
 // rememberEnd keeps what the next start has to know about a session that has ended with err.
@@ -233,19 +212,15 @@ func (f *findings) connectSlot(lock *slotlock.Lock) func(context.Context, slot.C
 // prepareBoundaries returns the recorder of the outboxes' boundaries, which say which rows the slot will never send. It
 // also tells the observer at which LSN the session begins, and sets o.RestartAfter to the observer's result. The slot
 // must exist, as o.Created or o.Found.
-func (s *Starter) prepareBoundaries(sql *pgx.Conn, o *pipeline.Options, cp *publish.Checkpoint) *unsent.Recorder {
+func (s *Starter) prepareBoundaries(sql *pgx.Conn, o *pipeline.Options, cp *publish.Checkpoint, snapshot *oldrows.Snapshot) *unsent.Recorder {
 	recorder := &unsent.Recorder{Source: s.source, NATS: s.res.Conn, SQL: sql, Checkpoint: cp, Replay: o.Mode == pipeline.ModeReplay}
 	if isFirst(o.Mode) {
 		recorder.Checkpoint = nil
 	}
 	if o.Mode == pipeline.ModeCopy {
-		recorder.Snapshot = o.Created.Snapshot
+		recorder.Snapshot = snapshot.Name
 	}
-	if o.Created != nil {
-		o.RestartAfter = s.Observer.BeginsAt(o.Created.ConsistentPoint)
-	} else {
-		o.RestartAfter = s.Observer.BeginsAt(o.Found.Confirmed)
-	}
+	o.RestartAfter = s.Observer.BeginsAt(o.BeginsAt())
 	return recorder
 }
 

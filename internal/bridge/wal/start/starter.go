@@ -64,7 +64,7 @@ type memory struct {
 	// walsender is the PostgreSQL process that served the replication connection of the last attempt. After a broken
 	// connection, it may still hold the start lock and the slot: see terminateOrphan.
 	walsender slot.Walsender
-	// usedOwnSlot is set once an attempt of this Starter has created a slot, and its session has then held that slot.
+	// usedOwnSlot is set once an attempt of this Starter has created or kept a slot for a copy or a replay, and its session has then held it.
 	usedOwnSlot bool
 	// sawPrimary is set if postgres.url has led to a primary before.
 	sawPrimary bool

@@ -39,7 +39,7 @@ type startState struct {
 	// replay, without an operator. It does not replace a dropped slot.
 	onLost bool
 	// deletes is set if the application deletes the rows of some outbox. The events of those rows then exist only in
-	// the slot's WAL, and would be lost if the slot were created again.
+	// the slot's WAL, so a first start does not replace a lost slot by itself.
 	deletes bool
 	// lost says why PostgreSQL has invalidated the slot. It is nil if the slot is usable or does not exist.
 	lost error
@@ -74,7 +74,7 @@ func (s startState) decide() (pipeline.StartMode, error) {
 //
 //   - Checkpoint and slot exist: resume.
 //   - There is no checkpoint: this is a first start, and first decides about the existing rows.
-//   - The checkpoint shows an interrupted initial copy: copy again, with a new slot.
+//   - The checkpoint shows an interrupted initial copy: copy again. A usable slot is kept.
 //   - The checkpoint exists, but the slot is lost or dropped: return an error, because events may be missing. The slot
 //     is replaced only if a replay was asked for.
 func (s startState) choose() (pipeline.StartMode, error) {
@@ -89,11 +89,11 @@ func (s startState) choose() (pipeline.StartMode, error) {
 	hasSlot := s.slot != nil
 	wasStreaming := cp.Phase == ""
 	copyIsOwed := cp.Phase == pipeline.PhaseInitial && s.snapshot != "skip"
-	onlySlotHasEvents := hasSlot && s.deletes
+	eventsAreLost := s.isLost() && s.deletes
 	switch {
 	case s.isForeign():
 		return 0, history.OfAnother(cp, s.here)
-	case copyIsOwed && !onlySlotHasEvents:
+	case copyIsOwed && !eventsAreLost:
 		return pipeline.ModeCopy, nil
 	case s.replaces():
 		return pipeline.ModeReplay, nil
@@ -101,8 +101,6 @@ func (s startState) choose() (pipeline.StartMode, error) {
 		return 0, &replayingError{since: cp.WrittenAt}
 	case s.isLost():
 		return 0, s.slotLost()
-	case copyIsOwed:
-		return s.keepSlot()
 	case wasStreaming && hasSlot:
 		return pipeline.ModeResume, nil
 	case wasStreaming:
@@ -187,27 +185,6 @@ func (s startState) first() (pipeline.StartMode, error) {
 		}
 	}
 	return pipeline.ModeCopy, nil
-}
-
-// keepSlot decides about an interrupted initial copy whose slot must be kept, because the application deletes outbox
-// rows and a new slot would lack their events. The copy cannot go on, since the slot's snapshot no longer exists. If
-// the outboxes are empty, nothing is left to copy, and the slot is adopted. Otherwise the start is refused: the rows
-// may be older than the slot and unpublished.
-func (s startState) keepSlot() (pipeline.StartMode, error) {
-	if s.slot.ActivePID != 0 { // another instance is copying
-		return 0, &slot.ActiveError{Slot: s.slotName, PID: s.slot.ActivePID}
-	}
-	total, perTable, err := s.rows()
-	if err != nil || total == 0 {
-		return pipeline.ModeAdopt, err
-	}
-	return 0, &exitcode.Error{
-		Code: exitcode.Usage,
-		Err: fmt.Errorf("resume the interrupted first start: some rows may be older than slot %s and unpublished (%s), and a new slot would lack the events of deleted rows",
-			s.slotName, perTable),
-		Hint: "set slot.snapshot to skip and start again: everything committed since the slot's creation is published. " +
-			"Then publish the older rows: run tidegate verify --repair --all with outboxes[].rows: kept",
-	}
 }
 
 // dropped returns the error for a slot that was dropped. The error says which events may be missing.

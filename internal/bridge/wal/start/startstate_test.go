@@ -37,7 +37,6 @@ func TestLostSlotIsNotRecreatedSilently(t *testing.T) {
 		onLost     bool
 		unordered  bool
 		deletes    bool
-		active     bool // another instance holds the slot
 	}{
 		{name: "slot and checkpoint exist", slot: aSlot, checkpoint: at(""), create: true, want: pipeline.ModeResume},
 		{name: "slot dropped", checkpoint: at(""), create: true, code: exitcode.SlotLost, wantText: "committed after 0/1000 (1970-01-01T00:00:00Z, position 00000000-0000000000000000-00000000) may be missing; public.outbox has 3 rows"},
@@ -77,10 +76,8 @@ func TestLostSlotIsNotRecreatedSilently(t *testing.T) {
 		{name: "interrupted before the copy's slot was created", checkpoint: at(pipeline.PhaseInitial), rows: 7, want: pipeline.ModeCopy},
 		{name: "interrupted during the copy, rows to be skipped now", slot: aSlot, checkpoint: at(pipeline.PhaseInitial), snapshot: "skip", rows: 7, want: pipeline.ModeAdopt},
 		{name: "interrupted before the copy's slot was created, rows to be skipped now", checkpoint: at(pipeline.PhaseInitial), create: true, snapshot: "skip", rows: 7, want: pipeline.ModeCreate},
-		{name: "interrupted during the copy, deleted rows", slot: aSlot, checkpoint: at(pipeline.PhaseInitial), deletes: true, want: pipeline.ModeAdopt},
-		{name: "interrupted during the copy, deleted rows and others", slot: aSlot, checkpoint: at(pipeline.PhaseInitial), snapshot: "publish", deletes: true, rows: 7, code: exitcode.Usage, wantText: "public.outbox: 7"},
+		{name: "interrupted during the copy, deleted rows", slot: aSlot, checkpoint: at(pipeline.PhaseInitial), deletes: true, rows: 7, want: pipeline.ModeCopy},
 		{name: "interrupted during the copy, deleted rows and others to be skipped now", slot: aSlot, checkpoint: at(pipeline.PhaseInitial), snapshot: "skip", deletes: true, rows: 7, want: pipeline.ModeAdopt},
-		{name: "another instance is copying, deleted rows", slot: &slot.State{ActivePID: 42}, checkpoint: at(pipeline.PhaseInitial), deletes: true, rows: 7, active: true},
 		{name: "interrupted before the copy's slot was created, deleted rows", checkpoint: at(pipeline.PhaseInitial), deletes: true, rows: 7, want: pipeline.ModeCopy},
 		{name: "slot lost during the copy, deleted rows", slot: aSlot, lost: true, checkpoint: at(pipeline.PhaseInitial), deletes: true, code: exitcode.SlotLost, wantText: "wal_removed"},
 	} {
@@ -102,11 +99,7 @@ func TestLostSlotIsNotRecreatedSilently(t *testing.T) {
 			got, err := found.decide()
 			var coded *exitcode.Error
 			var elsewhere *replayingError
-			var active *slot.ActiveError
 			switch {
-			case tc.active != errors.As(err, &active):
-				t.Fatalf("got mode %d, error %v", got, err)
-			case tc.active:
 			case tc.code == 0 && tc.wantText != "":
 				if !errors.As(err, &elsewhere) || !strings.Contains(err.Error(), tc.wantText) {
 					t.Fatalf("got mode %d, error %v; want one that contains %q", got, err, tc.wantText)

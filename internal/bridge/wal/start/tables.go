@@ -85,8 +85,8 @@ func (s *Starter) planTables(ctx context.Context, sql *pgx.Conn, o *pipeline.Opt
 		p.Skip = s.allAbsent
 	}
 
-	switch o.Mode {
-	case pipeline.ModeResume:
+	switch {
+	case o.Mode == pipeline.ModeResume, o.Created == nil && pipeline.IsIntact(o.Found, cp):
 		p.Saved = cp.Tables
 		if p.Ledger, err = history.LedgerOf(cp); err != nil {
 			return errorpolicy.FromNATS(err)
@@ -94,7 +94,7 @@ func (s *Starter) planTables(ctx context.Context, sql *pgx.Conn, o *pipeline.Opt
 		if sql.PgConn().ParameterStatus("server_encoding") == "SQL_ASCII" {
 			p.Ledger.RepeatDamagedCopies()
 		}
-	case pipeline.ModeReplay:
+	case o.Mode == pipeline.ModeReplay:
 		p.Ledger = changes.NewLedger(reading, func(string) string { return "the slot was lost" })
 		allAlike := func(string) bool { return true }
 		for _, tables := range units.Group(slices.Sorted(maps.Keys(p.Ledger.Tables)), allAlike) {
