@@ -39,7 +39,9 @@ type Checkpoint struct {
 	// IntactAt is set during a replay that follows a loss in NATS, and not that of the slot. It is the slot's confirmed LSN when the
 	// loss was accepted. A slot that is beyond it was created or advanced since.
 	IntactAt decoder.LSN
-	// InitialFrom holds the last message of each stream when the first start began. Rows of an interrupted copy are stored after it.
+	// Adding names the added outboxes whose older rows are being copied, before any row of the slot. Phase is empty meanwhile.
+	Adding []string
+	// InitialFrom holds the mark of each stream when the first start, or the copy for Adding, began. Rows of an interrupted copy are stored after it.
 	InitialFrom map[string]Mark
 	// Fingerprints holds the last fingerprint of each stream.
 	Fingerprints map[string]Fingerprint
@@ -79,6 +81,9 @@ type Parked struct {
 	// Upto is the last stream sequence of the bucket.
 	Upto uint64 `json:"upto"`
 }
+
+// IsCopying reports whether rows from the slot wait for rows that are read from their tables.
+func (cp *Checkpoint) IsCopying() bool { return cp.Phase != "" || len(cp.Adding) > 0 }
 
 // HasIntactSlot reports whether a replay is under way although the slot has missed no row. cp may be nil.
 func (cp *Checkpoint) HasIntactSlot() bool {
@@ -169,6 +174,7 @@ type checkpointEntry struct {
 	Subjects     map[string][]string    `json:"subjects,omitempty"`
 	Phase        string                 `json:"phase,omitempty"`
 	IntactAt     uint64                 `json:"intact_at,omitempty"`
+	Adding       []string               `json:"adding,omitempty"`
 	InitialFrom  map[string]Mark        `json:"initial_from,omitempty"`
 	Fingerprints map[string]Fingerprint `json:"fingerprints,omitempty"`
 	ForeignUpTo  map[string]uint64      `json:"other_history,omitempty"`
@@ -199,6 +205,7 @@ func (cp *Checkpoint) encode(writer string) ([]byte, error) {
 		Subjects:     cp.Subjects,
 		Phase:        cp.Phase,
 		IntactAt:     uint64(cp.IntactAt),
+		Adding:       cp.Adding,
 		InitialFrom:  cp.InitialFrom,
 		Fingerprints: cp.Fingerprints,
 		ForeignUpTo:  cp.ForeignUpTo,
@@ -249,6 +256,7 @@ func decodeCheckpoint(data []byte) (cp *Checkpoint, writer string, err error) {
 		Subjects:     e.Subjects,
 		Phase:        e.Phase,
 		IntactAt:     decoder.LSN(e.IntactAt),
+		Adding:       e.Adding,
 		InitialFrom:  e.InitialFrom,
 		Fingerprints: e.Fingerprints,
 		ForeignUpTo:  e.ForeignUpTo,

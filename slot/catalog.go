@@ -169,6 +169,11 @@ func (t *catalogTable) keeps(was *catalogTable) bool {
 // Names returns the names of the tables, sorted.
 func (c *Catalog) Names() []string { return slices.Sorted(maps.Keys(c.tables)) }
 
+// HasOID reports whether a table is among its tables, under any name.
+func (c *Catalog) HasOID(oid uint32) bool {
+	return slices.ContainsFunc(c.Names(), func(name string) bool { return c.tables[name].oid == oid })
+}
+
 // namesOr returns only the given table, or all tables if it is empty.
 func (c *Catalog) namesOr(only string) []string {
 	if only != "" {

@@ -79,7 +79,8 @@ func Keys() []Key {
 		{Path: "slot.tables_publication", Doc: "The publication of `tables`. Default: `slot.publication` followed by `_tables`."},
 		{Path: "slot.create", Default: "true", Doc: "Create the publications and the slot if they are missing. If a checkpoint of this source exists, they are never created again."},
 		{Path: "slot.snapshot", Values: []string{"", "publish", "skip"}, Doc: "" +
-			"Whether the first start publishes the rows that are older than the slot: `publish` or `skip`. Empty: it fails if there are such rows."},
+			"Whether the first start publishes the rows that are older than the slot: `publish` or `skip`. Empty: it fails if there are such rows. " +
+			"With `publish`, a later start also publishes the rows of an added outbox that was never published."},
 		{Path: "slot.failover", Default: "auto", Values: []string{"auto", "on", "off"}, Doc: "Create the slot with FAILOVER (PostgreSQL 17 and later). `auto`: if the server supports it."},
 		{Path: "slot.heartbeat_interval", Default: "10s", Doc: "" +
 			"How often the bridge writes a heartbeat into the WAL, a logical message, to measure the delay of the slot (PostgreSQL 14 and later). 0: " +

@@ -103,6 +103,9 @@ func (w *world) do(step Step) (ok bool) {
 	case FixPublication:
 		ok, w.unfit, w.diverged[drifted] = step.ByHand || w.mayAlter, false, true
 	case Accept:
+		if w.observe().LostRowsGoFirst() {
+			w.phase = Replaying
+		}
 		ok, w.gap = !w.unfit && !w.rival && w.slot != Held, true
 		clear(w.diverged[:])
 	case CreateStream:
@@ -114,6 +117,7 @@ func (w *world) do(step Step) (ok bool) {
 	case Replay:
 		ok = w.agrees() && w.phase != FirstStart && (w.slot == Missing || w.slot == Lost || w.slot == Free && w.phase == Replaying)
 		w.slot, w.phase, w.rows, w.gap = Free, Streaming, false, true
+		w.stuck = false // a replay replaces a slot that it cannot read ahead
 	case Repair:
 		if ok = w.canRun(); w.stuck {
 			w.slot = Stuck
@@ -171,6 +175,31 @@ func TestEveryStateHasAWayOutAndNoCircle(t *testing.T) {
 		}
 	}
 	t.Logf("%d states", states)
+}
+
+func TestLostRowsGoFirstOnlyIfTheyAreOlderThanThoseOfTheSlot(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(*State)
+		first  bool
+	}{
+		"a stream has lost messages": {func(*State) {}, true},
+		"NATS was restored":          {func(s *State) { s.Divergences = []Incident{{Kind: SlotAhead}} }, true},
+		"NATS is empty":              {func(s *State) { s.Divergences = []Incident{{Kind: CheckpointLost}, {Kind: BucketLost}} }, true},
+		"only a gap is open":         {func(s *State) { s.Divergences, s.Gap = nil, "open" }, false},
+		"the publication is unfit":   {func(s *State) { s.Publication = Statement{SQL: "ALTER", Allowed: true} }, false},
+		"it was altered back":        {func(s *State) { s.Divergences = append(s.Divergences, Incident{Kind: PublicationAltered}) }, false},
+		"that was accepted":          {func(s *State) { s.GapOfAlteration = true }, false},
+		"a failover has lost rows":   {func(s *State) { s.Divergences = append(s.Divergences, Incident{Kind: HistoryDiverged}) }, false},
+		"no outbox keeps its rows":   {func(s *State) { s.Outboxes[0].Kept = false }, false},
+		"no walsender is left":       {func(s *State) { s.OneWalsender = true }, false},
+		"the source polls":           {func(s *State) { s.Slot = Polled }, false},
+	} {
+		s := &State{Slot: Free, Divergences: []Incident{{Kind: StreamLost}}, Outboxes: []Outbox{{Kept: true}}}
+		c.change(s)
+		if p := Make(s); p.Has(Replay) != c.first || p.Has(Repair) == c.first {
+			t.Errorf("%s: the steps are %+v", name, p.Steps)
+		}
+	}
 }
 
 func TestEveryKindHasAdviceThatBeginsLikeItsPlan(t *testing.T) {

@@ -56,6 +56,9 @@ func (t *Table) KeyForm() (f KeyForm, err error) {
 	return f, err
 }
 
+// OID returns the OID that the table had when it was opened.
+func (t *Table) OID() uint32 { return t.stored.relation }
+
 // IsUUID reports whether the id is a uuid, which is the whole key.
 func (f KeyForm) IsUUID() bool { return f.ID.Type == pgtype.UUIDOID }
 

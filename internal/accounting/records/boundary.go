@@ -83,6 +83,14 @@ func (s Writer) RecordLeft(ctx context.Context, table string, left outboxsql.Mom
 	return errorpolicy.FromNATS(err)
 }
 
+// SettleAdded records that the rows which an outbox had when it was added are stored or parked. A damaged boundary stays as it is.
+func (s Writer) SettleAdded(ctx context.Context, o *source.Outbox) error {
+	return kvrecord.UnlessDamaged(s.ChangeBoundary(ctx, o, func(b outboxsql.Boundary) outboxsql.Boundary {
+		b.AddedOutbox = outboxsql.RowSet{}
+		return b
+	}))
+}
+
 // Settle removes rows from the boundary of an outbox and from its lists of watched and missing rows, once they are published or dismissed.
 // tidegate maintain may delete them afterwards. It makes up to three writes, which are not atomic.
 func (s Writer) Settle(ctx context.Context, o *source.Outbox, settlement outboxsql.Settlement) error {

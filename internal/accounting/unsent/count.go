@@ -27,6 +27,8 @@ type Counter struct {
 	// sets Began, the LSN at which its walsender has begun to read.
 	MayRecord bool
 	Began     decoder.LSN
+	// Adding names the outboxes whose older rows the bridge is copying. They are not counted.
+	Adding []string
 	// StaleUntil is set by Count if the running walsender may ignore a partition that was attached: see examineParts. Once the bridge has
 	// confirmed this LSN, it must start a new walsender. It is 0 if none is needed.
 	StaleUntil decoder.LSN
@@ -194,7 +196,7 @@ func (r *round) count(ctx context.Context, o *source.Outbox, last *counted) erro
 		return r.countPolled(ctx, r.sql, r.conn, o, t, last)
 	case recordErr != nil:
 		return recordErr
-	case o.Replayable() == nil:
+	case o.Replayable() == nil && !slices.Contains(r.Adding, o.Table.Name):
 		return r.countBypassed(ctx, o, t, verified, last)
 	}
 	return nil

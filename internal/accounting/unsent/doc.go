@@ -10,7 +10,8 @@
 // an outboxsql.Takeover. Comparisons leave them out, and maintain deletes them when they are old enough.
 //
 // Row 2 was pending when its outbox was added to a running source. A slot sends only later inserts, so Recorder notes the row in the
-// AddedOutbox of the outbox's outboxsql.Boundary. Its reason is added_outbox.
+// AddedOutbox of the outbox's outboxsql.Boundary. Its reason is added_outbox. If the outbox is new, and slot.snapshot is publish, the
+// start copies such rows, and then takes them out of the record.
 //
 // Row 3 had failed in the old relay, and someone has made it pending again. A slot sees no UPDATE. Recorder has noted it in Boundary.Withheld
 // when the outbox joined the source, so Counter can tell it from a row that the slot has sent. Its reason is requeued.

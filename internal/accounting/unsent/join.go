@@ -174,16 +174,24 @@ func (r *Recorder) countSkipped(ctx context.Context, t *outboxsql.Table) (none o
 // still open. That transaction may have inserted a row that the slot will not send. The row is not visible yet, so it cannot be listed by
 // its id.
 func (r *Recorder) addOpenTransactions(ctx context.Context, b *outboxsql.Boundary) error {
+	all, err := OpenSinceJoin(ctx, r.SQL, r.Source.Slot.Publication, b.Of.Table)
+	if !all.IsZero() {
+		all.IDs = b.AddedOutbox.IDs
+		b.AddedOutbox = all
+	}
+	return err
+}
+
+// OpenSinceJoin returns the set of all rows written so far, if a transaction from before a table joined a publication is still open.
+// Otherwise the result is zero.
+func OpenSinceJoin(ctx context.Context, sql *pgx.Conn, publication string, table uint32) (all outboxsql.RowSet, err error) {
 	const query = `SELECT ` + outboxsql.NextXID + `, clock_timestamp() FROM pg_publication_rel r JOIN pg_publication p ON p.oid = r.prpubid
 		WHERE pubname = $1 AND prrelid = $2 AND age(r.xmin) BETWEEN 0 AND age(pg_snapshot_xmin(pg_current_snapshot())::xid)`
-	var all outboxsql.RowSet
-	err := r.SQL.QueryRow(ctx, query, r.Source.Slot.Publication, b.Of.Table).Scan(&all.XID, &all.Until)
+	err = sql.QueryRow(ctx, query, publication, table).Scan(&all.XID, &all.Until)
 	if errors.Is(err, pgx.ErrNoRows) {
-		return nil
+		return all, nil
 	}
-	all.IDs = b.AddedOutbox.IDs
-	b.AddedOutbox = all
-	return err
+	return all, err
 }
 
 // update brings the boundary of an outbox up to date with its table and its settings.

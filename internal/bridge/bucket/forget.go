@@ -83,7 +83,7 @@ func whyNeeded(r *parking.Row, ref parking.Ref, saved *publish.Checkpoint, polls
 		return parking.RefusedChanged
 	case polls:
 		return ""
-	case saved.Phase != "":
+	case saved.IsCopying():
 		return "the initial copy or a replay may read it again; wait for its end, or raise the bucket's max_bytes"
 	case !IsPassed(r, saved) || r.Revision >= saved.Parked.Upto:
 		return "the checkpoint does not cover it yet; try again"

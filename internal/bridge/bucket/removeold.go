@@ -111,7 +111,7 @@ func Polled() *publish.Checkpoint {
 // IsPassed reports whether the slot does not send a released row again. During an initial copy the tables are read again, and all released rows
 // must be recognized.
 func IsPassed(r *parking.Row, saved *publish.Checkpoint) bool {
-	return saved.Phase == "" && r.Position.Compare(saved.Position) <= 0
+	return !saved.IsCopying() && r.Position.Compare(saved.Position) <= 0
 }
 
 // settle saves the record of what is settled. If the bucket is too full for it, it purges old entries first, and no more than are

@@ -53,6 +53,8 @@ type Resources struct {
 	Parked      atomic.Pointer[ParkedStats]
 	// Copying is true until the active bridge has stored all rows that are older than the slot.
 	Copying atomic.Bool
+	// Adding names the added outboxes whose older rows the session is copying. It may be nil.
+	Adding atomic.Pointer[[]string]
 	// OwesComparison is true while a gap is open because a replay has not compared the older rows.
 	OwesComparison atomic.Bool
 	// Tally counts the stored rows for verification.

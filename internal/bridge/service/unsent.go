@@ -1,6 +1,7 @@
 package service
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -65,6 +66,7 @@ func (s *Service) watchUnsent(ctx context.Context) {
 			found = slotmonitor.Outdated(found)
 		} else {
 			counter.Began = decoder.LSN(s.unsent.began.Load())
+			counter.Adding = *cmp.Or(s.Resources.Adding.Load(), new([]string))
 			found, err = counter.Count(ctx, sql, s.conn.Load())
 			s.Resources.ReportDamage(err)
 			if err != nil && time.Since(warned) > time.Hour && ctx.Err() == nil {

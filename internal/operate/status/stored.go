@@ -50,7 +50,7 @@ func (s *Summary) addProgress(ctx context.Context, cfg *config.Config) (copying 
 			cp, err := conn.ReadCheckpoint(ctx, cfg.Source.Name)
 			s.Facts.HasCheckpoint = cp != nil && !history.IsIntention(cp)
 			s.Facts.NoCheckpoint = !s.Facts.HasCheckpoint && err == nil
-			copying = cp != nil && cp.Phase != ""
+			copying = cp != nil && cp.IsCopying()
 		}
 		return records.Of(src, conn).ReadGap(ctx)
 	})

@@ -1,5 +1,5 @@
 // Package oldrows publishes the outbox rows that the replication slot will not send, before any row that it does. It reads them in a
-// Snapshot. A first start publishes all of them; a replay publishes those that the streams lack.
+// Snapshot. A first start publishes all of them, and so does the start that adds an outbox; a replay publishes those that the streams lack.
 package oldrows
 
 import (
@@ -18,21 +18,21 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
 
-// CopyAll publishes every pending row of a snapshot.
-func CopyAll(ctx context.Context, s *pipeline.Session, from *Snapshot) error {
+// CopyAll publishes every pending row that some outboxes have in a snapshot.
+func CopyAll(ctx context.Context, s *pipeline.Session, from *Snapshot, outboxes []*source.Outbox) error {
 	return from.read(ctx, s.Resources.Source, func(tx pgx.Tx) error {
 		if _, err := tx.Exec(ctx, outboxsql.Savepoint); err != nil {
 			return err
 		}
 		described, _ := s.Resources.Source.Describe(ctx, tx) // after an error, each outbox is opened alone, and reports its own
-		samples, err := takeSamples(ctx, s, tx, described)
+		samples, err := takeSamples(ctx, s, tx, outboxes, described)
 		if err != nil {
 			return err
 		}
 
 		var count int64
 		c := copier{session: s, from: from, late: event.LateInitial}
-		for _, o := range s.Resources.Source.Outboxes {
+		for _, o := range outboxes {
 			err := readAndUnlock(ctx, s, tx, o, described.Fitting(o), func(row outboxsql.Row) error {
 				count++
 				if count%100_000 == 0 {

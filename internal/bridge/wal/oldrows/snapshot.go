@@ -32,6 +32,8 @@ type Snapshot struct {
 	tx   pgx.Tx
 	// held has the keys of the rows that the slot will send.
 	held *keySet
+	// straddles has the tables with a row in the transaction at Slot.Covered.
+	straddles map[string]bool
 }
 
 // OfNewSlot returns the snapshot that a slot has exported.
@@ -50,7 +52,7 @@ type Slot struct {
 // BesideSlot takes a snapshot, and reads the slot up to there without confirming anything. sql must be idle. It returns
 // errorpolicy.ErrConcurrentStart if the slot has moved.
 func BesideSlot(ctx context.Context, src *source.Source, sql *pgx.Conn, kept Slot) (_ *Snapshot, err error) {
-	s := &Snapshot{held: newKeySet(keysInMemory)}
+	s := &Snapshot{held: newKeySet(keysInMemory), straddles: map[string]bool{}}
 	defer func() {
 		if err != nil {
 			s.Close(ctx)
@@ -86,6 +88,9 @@ func (s *Snapshot) readSlot(ctx context.Context, src *source.Source, sql *pgx.Co
 		if key == "" {
 			return nil
 		}
+		if row.Commit == kept.Covered.Commit {
+			s.straddles[table] = true
+		}
 		return s.held.add(table, key)
 	})
 	if err == nil && confirmed != kept.Confirmed {
@@ -104,6 +109,9 @@ func (s *Snapshot) holds(table, key string) bool {
 	id, _, isDated := strings.Cut(key, "@")
 	return isDated && s.held.has(table, id)
 }
+
+// MaySkip reports whether a session may skip a row of a table that counts as held, because the checkpoint covers a part of its transaction.
+func (s *Snapshot) MaySkip(table string) bool { return s.straddles[table] }
 
 // read calls do with a transaction that sees the snapshot, and closes the snapshot.
 func (s *Snapshot) read(ctx context.Context, src *source.Source, do func(pgx.Tx) error) (err error) {

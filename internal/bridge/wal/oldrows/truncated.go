@@ -29,14 +29,17 @@ type sample struct {
 
 // takeSamples reads a sample of each outbox that keeps its rows, and keeps no lock. tx must have outboxsql.Savepoint, and may have failed since.
 // A sample is empty if the table cannot be read quickly: the copy reports its errors.
-func takeSamples(ctx context.Context, s *pipeline.Session, tx pgx.Tx, described source.Described) (map[*source.Outbox]sample, error) {
+func takeSamples(ctx context.Context, s *pipeline.Session, tx pgx.Tx, outboxes []*source.Outbox, described source.Described) (map[*source.Outbox]sample, error) {
 	if _, err := tx.Exec(ctx, outboxsql.Unlock); err != nil {
 		return nil, err
 	}
 	surveyed, _ := outboxsql.Survey(ctx, tx, s.Resources.Source.OutboxNames()) // after an error, each outbox is asked for its partitions
 
 	samples := map[*source.Outbox]sample{}
-	for _, o := range s.Resources.Source.Kept() {
+	for _, o := range outboxes {
+		if o.Replayable() != nil {
+			continue
+		}
 		ids, more, _ := sampleIDs(ctx, tx, o, described.Fitting(o), surveyed[o.Table.Name], records.MostIDs(s.Resources.Conn))
 		samples[o] = sample{unread: map[string]bool{}, more: more}
 		for _, id := range slices.DeleteFunc(ids, func(id string) bool { return !outboxsql.IsListable(id) }) {

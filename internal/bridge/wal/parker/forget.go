@@ -29,7 +29,7 @@ const checkpointWait = 5 * time.Second
 // deadline. There is no wait while the checkpoint has a phase, as during an initial copy or a replay, because the rows are then refused
 // anyway.
 func (f *forgetRequest) awaitsCheckpoint(saved *publish.Checkpoint, now time.Time) bool {
-	return saved.Phase == "" && saved.Parked.Upto < f.upto && now.Before(f.deadline)
+	return !saved.IsCopying() && saved.Parked.Upto < f.upto && now.Before(f.deadline)
 }
 
 func (p *Parker) beginForget(a *activeRequest, now time.Time) {

@@ -65,7 +65,7 @@ func (p *Parker) Load(ctx context.Context) error {
 		p.advanceQueue(q, now)
 	}
 
-	if saved.Phase == "" {
+	if !saved.IsCopying() {
 		p.session.Spawn(func(ctx context.Context) {
 			if err := bucket.RemoveOld(ctx, p.res, &saved, time.Now()); err != nil && ctx.Err() == nil {
 				p.session.Log.Warn("cannot remove old entries from the bucket of parked rows", "error", err)

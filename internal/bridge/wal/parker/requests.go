@@ -300,7 +300,7 @@ func (p *Parker) mayPublish(a *activeRequest) bool { return isDue(&a.Request, p.
 // A repair, which asks for rows that the stream lacks, also waits for the end of a replay or an initial copy. Those may publish the same
 // rows. A deliberate redelivery does not wait for them.
 func isDue(r *parking.Request, saved publish.Checkpoint) bool {
-	if r.IsRepair() && saved.Phase != "" {
+	if r.IsRepair() && saved.IsCopying() {
 		return false
 	}
 	after, err := decoder.ParseLSN(r.After)

@@ -44,7 +44,7 @@ func (p *Parker) startRefresh(now time.Time) {
 	saved := p.removable()
 	p.session.Spawn(func(ctx context.Context) {
 		p.room.Refresh(ctx, p.res, func(ctx context.Context, r *instance.Resources) error {
-			if saved.Phase != "" {
+			if saved.IsCopying() {
 				return nil
 			}
 			return bucket.RemoveOld(ctx, r, &saved, now)

@@ -20,8 +20,7 @@ import (
 // checkpointing is the loop's state for saving checkpoints. Progress is saved in NATS before it is confirmed to
 // PostgreSQL.
 type checkpointing struct {
-	// saved is the last checkpoint that was written to NATS. Its Phase is "" unless an initial copy or a replay is
-	// under way.
+	// saved is the last checkpoint that was written to NATS. It shows whether a copy or a replay is under way.
 	saved publish.Checkpoint
 	// savedRows is how many rows the publisher had finished (Progress.FinishedRows) when saved was made.
 	savedRows uint64
@@ -78,6 +77,8 @@ type pendingCheckpoint struct {
 	passesEnds bool
 	ends       map[string]streamcheck.End
 
+	// endsAdding is set if the checkpoint ends the copy of added outboxes.
+	endsAdding bool
 	// onlyRenews is set if the checkpoint covers no more messages or transactions than the saved checkpoint. It is then
 	// written only to show that this bridge is still running.
 	onlyRenews bool
@@ -90,7 +91,7 @@ type pendingCheckpoint struct {
 // checkpoint shows bridges of other servers, such as a copy of the database, that this server still owns the source.
 func (s *Session) startCheckpoint(now time.Time) {
 	age := now.Sub(s.savedAt)
-	endsCopy := s.saved.Phase != "" && s.copied() // rows from the slot wait for this checkpoint
+	endsCopy := s.saved.IsCopying() && s.copied() // rows from the slot wait for this checkpoint
 	awaited := endsCopy || !s.TablesSaved()
 	due := age >= checkpointEvery || awaited || s.Publisher.CheckpointDue()
 	mustWait := s.saving || s.streamChecker.Suspected() || now.Before(s.notBefore)
@@ -140,6 +141,11 @@ func (s *Session) save(ctx context.Context, c *pendingCheckpoint) error {
 			return errorpolicy.FromNATS(history.WithPosition(err, &c.checkpoint))
 		}
 	}
+	if c.endsAdding {
+		if err := s.o.OnAdded(ctx); err != nil {
+			return err
+		}
+	}
 	c.ends = s.streamChecker.Ends()
 	c.checkpoint.Fingerprints = s.streamChecker.FingerprintsUpTo(c.newest, c.checkpoint.Streams)
 	return errorpolicy.FromNATS(s.saveCheckpoint(ctx, &c.checkpoint))
@@ -182,6 +188,7 @@ func (s *Session) progress(now time.Time) pendingCheckpoint {
 	if s.copied() {
 		point.Phase = ""
 		point.IntactAt = 0
+		point.Adding = nil
 	}
 
 	point.Parked = s.parker.Checkpoint()
@@ -202,6 +209,7 @@ func (s *Session) progress(now time.Time) pendingCheckpoint {
 		catalog:     seen,
 		edits:       s.ledgerEdits,
 		passesEnds:  passesEnds,
+		endsAdding:  len(s.saved.Adding) > len(point.Adding),
 	}
 }
 
@@ -226,7 +234,7 @@ func (s *Session) checkpointWritten(c pendingCheckpoint, err error, now time.Tim
 		return nil
 	}
 
-	endsCopy := s.saved.Phase != "" && c.checkpoint.Phase == ""
+	endsCopy := s.saved.IsCopying() && !c.checkpoint.IsCopying()
 	s.saved = c.checkpoint
 	s.savedRows = c.rows
 	s.renewed = c.onlyRenews
@@ -246,6 +254,7 @@ func (s *Session) checkpointWritten(c pendingCheckpoint, err error, now time.Tim
 
 	if endsCopy {
 		s.Resources.Copying.Store(false)
+		s.Resources.Adding.Store(nil)
 		s.Log.Info("initial copy complete; streaming")
 		if s.o.ReplayOnly {
 			return ErrReplayed

@@ -21,7 +21,7 @@ type horizons struct {
 // with XID 0 means that no horizon is known.
 func (s *Session) advanceHorizon(point *publish.Checkpoint, seen *drift.Catalog) history.Horizon {
 	h := &s.horizons
-	if seen == nil || point.Phase != "" {
+	if seen == nil || point.IsCopying() {
 		return h.reached
 	}
 	for _, next := range []history.Horizon{h.awaited, seen.Horizon} {

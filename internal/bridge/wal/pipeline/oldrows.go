@@ -3,8 +3,10 @@ package pipeline
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -23,6 +25,19 @@ func (s *Session) copySnapshot(ctx context.Context, left publish.Checkpoint) err
 
 	s.in.Put(inflight.Item{Milestone: s.oldUpTo, LastCommit: s.oldUpTo})
 	return nil
+}
+
+// saveAdding records in cp which added outboxes are copied. That comes before their other records, which would show the next start an
+// outbox that is not new.
+func (s *Session) saveAdding(ctx context.Context, cp *publish.Checkpoint) error {
+	if s.o.Mode != ModeResume || slices.Equal(cp.Adding, s.o.Adding) {
+		return nil
+	}
+	if len(cp.Adding) == 0 {
+		cp.InitialFrom = cp.Streams
+	}
+	cp.Adding = s.o.Adding
+	return errorpolicy.FromNATS(s.saveCheckpoint(ctx, cp))
 }
 
 // NewOldRow returns the row of a record that is older than the slot. It blocks while the rows in memory reach

@@ -25,7 +25,7 @@ func passedEndsOf(cp *publish.Checkpoint) map[string]streamcheck.End {
 	if err := json.Unmarshal(cp.Passed, &p); err != nil {
 		return nil
 	}
-	if cp.Phase != "" || !p.AcceptedAt.Equal(cp.AcceptedAt) {
+	if cp.IsCopying() || !p.AcceptedAt.Equal(cp.AcceptedAt) {
 		return nil
 	}
 	return p.Ends
@@ -58,7 +58,7 @@ func (s *Session) passEnds(point *publish.Checkpoint) bool {
 	if check == nil || !s.seenEnds.arePassed(s.o.Postgres.Drift.SafeLSN(), check.Began, s.tracker.confirmable) {
 		return false
 	}
-	if point.Phase != "" || point.Overlaps || !s.Publisher.Idle() { // an LSN says nothing about rows that are read from a table
+	if point.IsCopying() || point.Overlaps || !s.Publisher.Idle() { // an LSN says nothing about rows that are read from a table
 		return false
 	}
 	p := passedEnds{Ends: map[string]streamcheck.End{}, AcceptedAt: point.AcceptedAt}

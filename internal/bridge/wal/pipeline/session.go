@@ -66,6 +66,10 @@ type Options struct {
 	Parker   func(*Session) Parker
 	// OldRows is nil unless rows are published before those of the slot.
 	OldRows OldRows
+	// Adding names the outboxes whose rows OldRows publishes in ModeResume. OnAdded is called when these are stored or parked, before a
+	// checkpoint records that. It may be called again.
+	Adding  []string
+	OnAdded func(context.Context) error
 	// ReplayOnly ends the session with ErrReplayed once all rows older than the slot are stored.
 	ReplayOnly bool
 }

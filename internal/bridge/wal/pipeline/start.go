@@ -68,6 +68,9 @@ func (s *Session) loadCheckpoint(ctx context.Context) (srv *history.Server, err 
 	if !s.o.Mode.stillFits(cp, s.o.Baseline, s.o.Tables.Saved) {
 		return nil, errorpolicy.ErrConcurrentStart // another instance has written it since this start was decided
 	}
+	if err := s.saveAdding(ctx, cp); err != nil {
+		return nil, err
+	}
 	if s.o.Record != nil {
 		if err := s.o.Record(ctx); err != nil {
 			return nil, err
@@ -101,7 +104,8 @@ func (s *Session) loadCheckpoint(ctx context.Context) (srv *history.Server, err 
 	if s.o.Mode != ModeResume {
 		s.saved.Passed = nil
 	}
-	s.Resources.Copying.Store(cp.Phase != "")
+	s.Resources.Copying.Store(cp.IsCopying())
+	s.Resources.Adding.Store(new(cp.Adding))
 	if srv != nil && srv.Horizon(cp).XID != 0 {
 		first := srv.Horizon(cp)
 		s.horizons.saved = first
@@ -224,11 +228,11 @@ func (s *Session) replayCheckpoint(ctx context.Context, cp *publish.Checkpoint, 
 // those rows must then be skipped. For example, the checkpoint covers the stream up to sequence 500, and the bridge
 // crashed after sequence 520 was stored. readTail reads 501 to 520, so that these 20 rows are not stored twice.
 //
-// An interrupted initial copy starts over from its first row. So in ModeCopy, the stream is read from where it ended
-// before the first attempt.
+// An interrupted initial copy starts over from its first row. So does that of an added outbox. The stream is then
+// read from where it ended before the first attempt.
 func (s *Session) readTail(ctx context.Context, st *publish.Stream) error {
 	cp := s.saved
-	if s.o.Mode == ModeCopy {
+	if s.o.Mode == ModeCopy || len(cp.Adding) > 0 {
 		cp.Streams = cp.InitialFrom
 	}
 	covered := cp.Streams[st.Name]

@@ -104,6 +104,7 @@ func SavePhase(ctx context.Context, lock *slotlock.Lock, r *instance.Resources, 
 	}
 	cp.Phase = next.Phase()
 	cp.IntactAt = 0
+	cp.Adding = nil
 	cp.Server = r.Server.Encode()
 	cp.WrittenAt = time.Now()
 	return errorpolicy.FromNATS(r.Checkpoints.Save(ctx, lock, cp))

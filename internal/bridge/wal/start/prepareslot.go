@@ -15,7 +15,10 @@ import (
 // slot, or nil if there are none. It sets o.Created if it creates the slot.
 func (s *Starter) prepareSlot(ctx context.Context, lock *slotlock.Lock, o *pipeline.Options, found *findings) (*oldrows.Snapshot, error) {
 	if !o.Mode.MakesSlot() {
-		return nil, s.prepareExistingSlot(ctx, o, found)
+		if err := s.prepareExistingSlot(ctx, o, found); err != nil || o.Mode != pipeline.ModeResume {
+			return nil, err
+		}
+		return s.prepareAdding(ctx, o, found)
 	}
 
 	if o.Mode.ReadsTables() && pipeline.KeepsSlot(o.Found, found.checkpoint) {

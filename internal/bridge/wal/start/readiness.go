@@ -141,7 +141,7 @@ func (c *standbyCheck) askServers(ctx context.Context) (*pgx.Conn, *publish.Chec
 	if history.Relate(cp, history.Named(c.server, r.Source.Slot.Slot)).Foreign() {
 		return nil, nil, history.OfAnother(cp, s.identity(c.server))
 	}
-	r.Copying.Store(cp.Phase != "")
+	r.Copying.Store(cp.IsCopying())
 
 	sql, err := c.sql.Conn(ctx)
 	if err != nil {
@@ -154,7 +154,7 @@ func (c *standbyCheck) askServers(ctx context.Context) (*pgx.Conn, *publish.Chec
 // previous call, which the bridge has had time to reach. The finding goes to the health report, and is no error.
 func (c *standbyCheck) watchActive(ctx context.Context, sql *pgx.Conn, cp *publish.Checkpoint) error {
 	progress := fmt.Sprint(cp.Confirmable, cp.Position)
-	if cp.Phase != "" { // rows that are read from their tables move only the streams
+	if cp.IsCopying() { // rows that are read from their tables move only the streams
 		progress = fmt.Sprint(cp.Streams)
 	}
 	if progress != c.progress || cp.Confirmable >= c.walEnd {

@@ -3,6 +3,7 @@ package start
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/jackc/pgx/v5"
 
@@ -53,7 +54,7 @@ func (s *Starter) runSession(ctx context.Context, lock *slotlock.Lock, next pipe
 	}
 	if snapshot != nil {
 		defer snapshot.Close(ctx)
-		o.OldRows = s.oldRows(next, snapshot)
+		o.OldRows = s.oldRows(next, o.Adding, snapshot)
 	}
 
 	// 3. Record the boundary of each outbox, which says which of its rows the slot will never send, such as the rows
@@ -142,12 +143,16 @@ func (s *Starter) sessionOptions(lock *slotlock.Lock, next pipeline.StartMode, f
 }
 
 // oldRows returns the function that publishes the rows of a snapshot.
-func (s *Starter) oldRows(mode pipeline.StartMode, from *oldrows.Snapshot) pipeline.OldRows {
+func (s *Starter) oldRows(mode pipeline.StartMode, adding []string, from *oldrows.Snapshot) pipeline.OldRows {
 	return func(ctx context.Context, session *pipeline.Session, left publish.Checkpoint) error {
 		if mode == pipeline.ModeReplay {
 			return s.replayOptions().CopyMissing(ctx, session, from, left)
 		}
-		return oldrows.CopyAll(ctx, session, from)
+		outboxes := s.source.Outboxes
+		if mode == pipeline.ModeResume {
+			outboxes = slices.DeleteFunc(slices.Clone(outboxes), func(o *source.Outbox) bool { return !slices.Contains(adding, o.Table.Name) })
+		}
+		return oldrows.CopyAll(ctx, session, from, outboxes)
 	}
 }
 
