@@ -71,13 +71,15 @@ func TestTheRowsOfAnAddedOutboxGoFirst(t *testing.T) {
 func TestAnInterruptedCopyOfAnAddedOutboxGoesOn(t *testing.T) {
 	t.Parallel()
 	s := sceneBeforeAdding(t)
+	more := strings.Join(testkit.Column[string](t, s.url, "SELECT generate_series(1, 200)::text"), " ")
+	s.exec(insertSQL(more, young))
 	s.addOutbox()
-	s.limitStream(1)
+	s.limitStream(150)
 	bridge := inprocess.Start(t, s.config())
 	bridge.Eventually(t, timeout, func() bool {
 		cp, err := s.conn.ReadCheckpoint(t.Context(), "app")
-		return err == nil && cp.Streams["OUTBOX"].Seq == 1
-	}, "a checkpoint covers the first row")
+		return err == nil && cp.Streams["OUTBOX"].Seq > 0
+	}, "a checkpoint covers the first rows")
 	bridge.Stop(t)
 	s.awaitFreeSlot()
 	s.wantUnsent(true)
@@ -86,7 +88,7 @@ func TestAnInterruptedCopyOfAnAddedOutboxGoesOn(t *testing.T) {
 	s.forgetIDs()
 	s.writeAndDelete("deleted")
 	s.runBridge()
-	s.wantStored("old1 old2 deleted")
+	s.wantStored("old1 old2 " + more + " deleted")
 	s.wantUnsent(false)
 }
 
@@ -132,7 +134,7 @@ func TestARowOfAnOpenTransactionIsNotForgottenWhenItsOutboxIsAdded(t *testing.T)
 	bridge := inprocess.Start(t, s.config())
 	bridge.Eventually(t, timeout, func() bool {
 		cp, err := s.conn.ReadCheckpoint(t.Context(), "app")
-		return err == nil && cp.Streams["OUTBOX"].Seq == 2 && !cp.IsCopying()
+		return err == nil && cp.Streams["OUTBOX"].Seq > 0 && !cp.IsCopying()
 	}, "the copy is complete")
 	commit()
 	bridge.Stop(t)

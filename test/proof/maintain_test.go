@@ -172,6 +172,7 @@ func TestMaintainKeepsTheOldRowsOfAnAddedOutbox(t *testing.T) {
 	s.outboxes = fmt.Sprintf(outboxOf, "earlier")
 	s.runBridge()
 	s.outboxes += ", " + added
+	s.snapshot = `""` // so the start does not copy the rows
 	s.exec("ALTER PUBLICATION tidegate ADD TABLE outbox")
 	s.wantRefused(s.maintainer(), "the bridge does not know the outbox", "before")
 
