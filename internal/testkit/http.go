@@ -36,10 +36,15 @@ func (p *Process) WaitStandby(t testing.TB, timeout time.Duration) {
 		if !p.Running() {
 			t.Fatalf("%s ended before it stood by", p.name)
 		}
-		var status struct{ Bridge struct{ Role string } }
-		_, text, err := p.get("/status")
-		return err == nil && json.Unmarshal([]byte(text), &status) == nil && status.Bridge.Role == "standby"
+		return p.IsStandby()
 	}, "%s stands by", p.name)
+}
+
+// IsStandby reports whether /status says that the bridge stands by.
+func (p *Process) IsStandby() bool {
+	var status struct{ Bridge struct{ Role string } }
+	_, text, err := p.get("/status")
+	return err == nil && json.Unmarshal([]byte(text), &status) == nil && status.Bridge.Role == "standby"
 }
 
 // IsReady reports whether /readyz returns 200.
