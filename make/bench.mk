@@ -62,8 +62,8 @@ bench-subjects: servers $(LAST)/bench-consumer ## measure the CPU time of nats-s
 	go build -o bin/bench-consumer ./bench/consumer
 	CONSUMERS='$(CURDIR)/bin/bench-consumer $(CURDIR)/$(LAST)/bench-consumer' go test -count=1 -vet=off -run '^$$' -bench TwoSubjects -benchtime 1x ./inbox
 
-bench-recover: servers $(LAST)/tidegate ## measure the recovery of a gap and of a deleted stream, in turn with the last release (ONLY=AGap)
-	go test -count=1 -vet=off -timeout 60m -tags large -run '^$$' -bench 'Recover$(ONLY)' -benchtime 1x ./test/repair $(FLAGS)
+bench-recover: servers $(LAST)/tidegate ## measure the recovery of a gap and of a deleted stream, also before a full slot, in turn with the last release (ONLY=AGap; ONLY=BeforeAFullSlot ROWS=1000000 ROUNDS=2 PROGRAM=path)
+	ROWS=$(ROWS) ROUNDS=$(ROUNDS) PROGRAM=$(abspath $(PROGRAM)) go test -count=1 -vet=off -timeout 60m -tags large -run '^$$' -bench 'Recover$(ONLY)' -benchtime 1x ./test/repair $(FLAGS)
 
 bench-deliver: programs $(LAST)/tidegate ## measure tidegate deliver in turn with the last release, and its memory (ONLY=Memory)
 	TEST_PROGRAMS=$(CURDIR)/bin/test go test -count=1 -vet=off -timeout 60m -tags upgrade -run '^$$' -bench '$(or $(ONLY),.)' -benchtime 1x ./test/deliver $(FLAGS)
