@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tidegate-cdc/tidegate/internal/accounting/repair"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/relay"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/service"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/verify"
@@ -127,13 +128,13 @@ func (f *replayFlags) replay(ctx context.Context, cmd *cobra.Command, v *verify.
 	case needed && f.redeliver:
 		return usage("replay: --redeliver needs the slot, which is lost or missing", "first create a new one: tidegate recover")
 	case f.dryRun && !f.redeliver:
-		compare := v.Verify
+		why := repair.Verify
 		if needed {
-			compare = v.Missing
+			why = repair.Replay
 		}
 		r, err := f.show(cmd, window, func(o verify.Options) (*verify.Repaired, error) {
 			o.Each = nil // only missing rows are of interest
-			return compared(compare(ctx, o))
+			return v.Verify(ctx, why, o)
 		})
 		if err == nil && r.After.Missing() > 0 {
 			f.settings.out.Next("nothing was changed; this command without --dry-run publishes the missing rows")

@@ -174,7 +174,7 @@ func (f *verifyFlags) verify(ctx context.Context, cmd *cobra.Command, v *verify.
 		if f.repair {
 			return v.Repair(ctx, repair.Chosen, verify.RepairOptions{Options: o, Unordered: f.unordered, Late: f.late, Rate: f.rate, OnPublished: f.showPublished})
 		}
-		return compared(v.Verify(ctx, o))
+		return v.Verify(ctx, repair.Verify, o)
 	})
 	if err != nil {
 		return err
@@ -199,12 +199,6 @@ func (f *verifyFlags) withFailures(found error) error {
 	}
 	failed := fmt.Errorf("verify: %s not compared: %w", units.Count(len(f.failures.All), "outbox was", "outboxes were"), first.Err)
 	return &exitcode.Error{Code: exitcode.Code(first.Err), Err: errors.Join(failed, found), Hint: strings.Join(hints, "; ")}
-}
-
-// compared returns the result of a comparison without a repair. Before and After are one pointer, by which printText knows that nothing was
-// repaired.
-func compared(found *missing.Found, err error) (*verify.Repaired, error) {
-	return &verify.Repaired{Before: found, After: found}, err
 }
 
 // show runs a comparison and prints its findings. It closes the result, whose counts remain readable.

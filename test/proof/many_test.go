@@ -228,9 +228,10 @@ func (s *tenants) compare(ctx context.Context) (stored map[string]int64, failed 
 	s.must(err)
 	defer v.Close()
 	var failures verify.Failures
-	found, err := v.Verify(ctx, verify.Options{AsIs: true, Window: missing.Window{All: true}, Failures: &failures})
+	r, err := v.Verify(ctx, repair.Verify, verify.Options{AsIs: true, Window: missing.Window{All: true}, Failures: &failures})
 	s.must(err)
-	s.must(found.Close())
+	s.must(r.Close())
+	found := r.After
 
 	stored = map[string]int64{}
 	for i := range found.Tables {

@@ -2,6 +2,7 @@ package repair
 
 import (
 	"context"
+	"log/slog"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
@@ -103,4 +104,12 @@ func NewComparison(src *source.Source, why Purpose, s Scope, f Facts) missing.Co
 		c.NotBefore = f.Open.Until.Add(-missing.LookBack)
 	}
 	return c
+}
+
+// AnnounceWhole tells the log, and the operator unless onWhole is nil, why all rows are compared while new events wait.
+func AnnounceWhole(log *slog.Logger, onWhole func(why string), why string) {
+	log.Info("comparing all rows before new events flow", "reason", why)
+	if onWhole != nil {
+		onWhole(why)
+	}
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/internal/accounting/repair"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/verify"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
@@ -23,10 +24,10 @@ func TestMarkedRowIsMissingAlthoughItIsListedAsParked(t *testing.T) {
 	noError(t, err)
 	defer v.Close()
 	for want := range int64(2) {
-		found, err := v.Verify(t.Context(), verify.Options{})
+		found, err := v.Verify(t.Context(), repair.Verify, verify.Options{})
 		noError(t, err)
-		if found.Missing() != want {
-			t.Errorf("%d rows are missing, want %d", found.Missing(), want)
+		if found.After.Missing() != want {
+			t.Errorf("%d rows are missing, want %d", found.After.Missing(), want)
 		}
 		noError(t, found.Close())
 		testkit.Exec(t, e.URL, "UPDATE outbox SET published_at = now()")

@@ -26,7 +26,7 @@ import (
 // Options select what to verify, and how.
 type Options struct {
 	repair.Scope
-	// GapFirst, if set, is the argument of missing.CompareGapFirst, which then makes the comparison.
+	// GapFirst is the argument of missing.CompareGapFirst. It may be nil.
 	GapFirst func(whyNot string) error
 
 	// Timeout is how long to wait until everything that is committed now is confirmed to PostgreSQL.
@@ -62,13 +62,14 @@ type verifying struct {
 
 // Verify compares the outboxes with their streams, whether or not a bridge is running. It waits for rows that the slot has yet to
 // send, and writes nothing but a message into the WAL, which lets the confirmed LSN advance. Rows that a polling source has yet to
-// publish are not missing. Errors are *exitcode.Error. The caller closes the result.
-func (v *Verifier) Verify(ctx context.Context, o Options) (*missing.Found, error) {
-	return v.verifyFor(ctx, step{Purpose: repair.Verify}, o)
+// publish are not missing. why is repair.Verify, or repair.Replay for a dry run. The caller closes the result, whose Before and After are
+// one comparison. Errors are *exitcode.Error.
+func (v *Verifier) Verify(ctx context.Context, why repair.Purpose, o Options) (*Repaired, error) {
+	return v.compareFor(ctx, step{Purpose: why}, o)
 }
 
-// verifyFor compares, and begins again without a table that has failed, because the error has aborted the transaction.
-func (v *Verifier) verifyFor(ctx context.Context, why step, o Options) (*missing.Found, error) {
+// compareFor compares, and begins again without a table that has failed, because the error has aborted the transaction.
+func (v *Verifier) compareFor(ctx context.Context, why step, o Options) (*Repaired, error) {
 	for {
 		found, err := v.verifyOnce(ctx, why, o)
 		failed, ofTable := errors.AsType[*missing.TableError](err)
@@ -81,7 +82,7 @@ func (v *Verifier) verifyFor(ctx context.Context, why step, o Options) (*missing
 	}
 }
 
-func (v *Verifier) verifyOnce(ctx context.Context, why step, o Options) (found *missing.Found, err error) {
+func (v *Verifier) verifyOnce(ctx context.Context, why step, o Options) (_ *Repaired, err error) {
 	if !o.Window.Recovery { // a recovery goes on without rows
 		if err := v.Source.RequireKeptRows("verify"); err != nil {
 			return nil, err
@@ -137,9 +138,8 @@ func (v *verifying) beginRead(ctx context.Context) (pgx.Tx, decoder.LSN, error) 
 	return tx, math.MaxUint64, err
 }
 
-// compare makes the comparison. It leaves the open gap in v.gap and, for a repair with a slot, what it has examined in v.settlements.
-// beginRepair reads both.
-func (v *verifying) compare(ctx context.Context, tx pgx.Tx, upto decoder.LSN) (*missing.Found, error) {
+// compare makes the comparison. It leaves the open gap in v.gap.
+func (v *verifying) compare(ctx context.Context, tx pgx.Tx, upto decoder.LSN) (*Repaired, error) {
 	cp, err := v.conn.ReadCheckpoint(ctx, v.sourceName())
 	if err != nil {
 		return nil, errorpolicy.FromNATS(err)
@@ -164,24 +164,21 @@ func (v *verifying) compare(ctx context.Context, tx pgx.Tx, upto decoder.LSN) (*
 		return nil, err
 	}
 	c.Tx, c.Now, c.Upto = tx, v.now, upto
-	if v.o.GapFirst != nil {
-		return missing.CompareGapFirst(ctx, c, v.o.GapFirst)
-	}
-
-	found, err := missing.Compare(ctx, c)
+	found, err := missing.CompareGapFirst(ctx, c, v.o.GapFirst)
 	if err != nil {
 		return nil, err
 	}
 	if err := v.checkUnstarted(unstarted, cp, found); err != nil {
 		return nil, errors.Join(err, found.Close())
 	}
+	r := &Repaired{Before: found, After: found, firstGap: v.gap}
 	settles := v.why.publisher != nil && v.why.Purpose != repair.FinishReplay
 	if settles && !v.Source.Polls() { // a polling source has no boundaries
-		if v.settlements, err = found.Settlements(ctx, tx, records.MostIDs(v.conn)); err != nil {
+		if r.settlements, err = found.Settlements(ctx, tx, records.MostIDs(v.conn)); err != nil {
 			return nil, errors.Join(err, found.Close())
 		}
 	}
-	return found, nil
+	return r, nil
 }
 
 // newComparison reads the records, and returns the comparison of the outboxes that can be compared. cp may be nil.
@@ -240,9 +237,4 @@ func (v *verifying) readSides(ctx context.Context, tx pgx.Tx, cp *publish.Checkp
 		return v.o.Failures.keepReadable(ctx, v.Source, tx, sides, v.o.Window)
 	}
 	return sides, nil
-}
-
-// Missing returns the rows that a replay would publish, as the tables are now. Errors are *exitcode.Error.
-func (v *Verifier) Missing(ctx context.Context, o Options) (*missing.Found, error) {
-	return v.verifyFor(ctx, step{Purpose: repair.Replay}, o)
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/tidegate-cdc/tidegate/internal/accounting/repair"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/standstill"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
@@ -35,21 +36,12 @@ type publisher struct {
 // bridgeCheckEvery is the interval at which a publisher looks whether a bridge is running.
 const bridgeCheckEvery = time.Second
 
-// publisherOptions say how a publisher begins.
-type publisherOptions struct {
-	// atOnce starts a bridge in this process without waiting for another instance to take a free slot.
-	atOnce bool
-	// check is called before anything is written. It may be nil.
-	check func(*pgx.Conn) error
-	// progress is told what the command waits for. It may be nil.
-	progress func(missing.Progress)
-}
-
 // publisher returns a publisher, after the requests of an earlier command are done. It may start a bridge in this process. The caller closes
-// the publisher. Errors are *exitcode.Error.
-func (v *Verifier) publisher(ctx context.Context, o publisherOptions) (*publisher, error) {
-	p := &publisher{verifier: v, progress: o.progress, holder: holderWatch{atOnce: o.atOnce}}
-	err := p.connect(ctx, o.check)
+// the publisher. check and progress may be nil. Errors are *exitcode.Error.
+func (v *Verifier) publisher(ctx context.Context, why repair.Purpose, check func(*pgx.Conn) error, progress func(missing.Progress)) (*publisher, error) {
+	// After a replay or during a recovery, no other instance is about to take a free slot.
+	p := &publisher{verifier: v, progress: progress, holder: holderWatch{atOnce: why != repair.Chosen}}
+	err := p.connect(ctx, check)
 	if err == nil {
 		err = p.takeTurn(ctx)
 	}

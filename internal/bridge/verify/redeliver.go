@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/accounting/repair"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
@@ -34,7 +35,7 @@ func (v *Verifier) Redeliver(ctx context.Context, r Redelivery) (done Published,
 	}
 
 	check := func(sql *pgx.Conn) error { return v.checkRows(ctx, sql, r.Window, r.Unordered, false, nil) }
-	p, err := v.publisher(ctx, publisherOptions{check: check})
+	p, err := v.publisher(ctx, repair.Chosen, check, nil)
 	if err != nil {
 		return done, err
 	}

@@ -54,14 +54,14 @@ func (r *Repaired) Close() error {
 // repair.Outcome allows. It first waits for the requests of an earlier command, whose rows would otherwise seem to be missing. Errors are
 // *exitcode.Error.
 func (v *Verifier) Repair(ctx context.Context, why repair.Purpose, o RepairOptions) (r *Repaired, err error) {
-	begin := publisherOptions{atOnce: why != repair.Chosen, progress: o.Progress}
+	var check func(*pgx.Conn) error
 	if why == repair.Chosen {
 		if err := v.Source.RequireKeptRows("repair"); err != nil {
 			return nil, err
 		}
-		begin.check = func(sql *pgx.Conn) error { return v.checkRows(ctx, sql, o.Window, o.Unordered, true, o.Failures) }
+		check = func(sql *pgx.Conn) error { return v.checkRows(ctx, sql, o.Window, o.Unordered, true, o.Failures) }
 	}
-	p, err := v.publisher(ctx, begin)
+	p, err := v.publisher(ctx, why, check, o.Progress)
 	if err != nil {
 		return nil, err
 	}
@@ -76,7 +76,7 @@ func (v *Verifier) Repair(ctx context.Context, why repair.Purpose, o RepairOptio
 	case repair.RecoverUncounted:
 		r, err = v.replanAndPublish(ctx, first, o)
 	case repair.CheckRecovery:
-		r, err = v.beginRepair(ctx, first, o.Options)
+		r, err = v.compareFor(ctx, first, o.Options)
 	default:
 		r, err = v.publishMissing(ctx, first, o)
 	}
@@ -101,7 +101,7 @@ func (v *Verifier) Repair(ctx context.Context, why repair.Purpose, o RepairOptio
 func (v *Verifier) replanAndPublish(ctx context.Context, why step, o RepairOptions) (*Repaired, error) {
 	counting := o.Options
 	counting.Window.Doubtful = false // so the rows in doubt are counted apart, as left out
-	r, err := v.beginRepair(ctx, why, counting)
+	r, err := v.compareFor(ctx, why, counting)
 	if err != nil {
 		return nil, err
 	}
@@ -121,7 +121,7 @@ func (v *Verifier) replanAndPublish(ctx context.Context, why step, o RepairOptio
 // publishMissing compares. If rows are missing, it publishes them and compares again.
 func (v *Verifier) publishMissing(ctx context.Context, why step, o RepairOptions) (*Repaired, error) {
 	o.Recent = o.Memory.HasRows() // an earlier comparison has counted the other rows
-	r, err := v.beginRepair(ctx, why, o.Options)
+	r, err := v.compareFor(ctx, why, o.Options)
 	if err != nil {
 		return nil, err
 	}
@@ -146,19 +146,12 @@ func (v *Verifier) publishMissing(ctx context.Context, why step, o RepairOptions
 	o.Each = nil // or the caller would see findings twice
 	o.Recent = false
 	why.isSecond = true
-	if r.After, err = v.verifyFor(ctx, why, o.Options); err != nil {
+	second, err := v.compareFor(ctx, why, o.Options)
+	if err != nil {
 		return nil, errors.Join(err, r.Before.Close())
 	}
+	r.After = second.After
 	return r, nil
-}
-
-// beginRepair makes the first comparison, which also stands for the second until there is one.
-func (v *Verifier) beginRepair(ctx context.Context, why step, o Options) (*Repaired, error) {
-	found, err := v.verifyFor(ctx, why, o)
-	if err != nil {
-		return nil, err
-	}
-	return &Repaired{Before: found, After: found, firstGap: v.gap, settlements: v.settlements}, nil
 }
 
 // endsOf returns, by table, up to where a comparison has read its stream.

@@ -8,7 +8,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
-	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -18,8 +17,6 @@ type Verifier struct {
 	Source *source.Source
 	conn   *publish.Conn // nil until needed
 	gap    *records.OpenGap
-	// settlements holds, for each compared outbox, what the last comparison of a repair has examined.
-	settlements []outboxsql.Settlement
 	// inBridge means that this process is a bridge, and so must not start another one.
 	inBridge bool
 }

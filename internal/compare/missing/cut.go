@@ -50,8 +50,12 @@ func CompareGap(ctx context.Context, c Comparison) (*Found, error) {
 	return r.compare(ctx, r.beginAtCuts, r.makeSelections, r.readTails, r.readTables, r.extendTails, r.join, r.countOlderDoubtful)
 }
 
-// CompareGapFirst is CompareGap if that has proof. Otherwise it tells beforeAll why not, and compares all rows.
+// CompareGapFirst is CompareGap if that has proof. Otherwise it tells beforeAll why not, and compares all rows. Without
+// beforeAll, it compares all rows at once.
 func CompareGapFirst(ctx context.Context, c Comparison, beforeAll func(why string) error) (*Found, error) {
+	if beforeAll == nil {
+		return Compare(ctx, c)
+	}
 	found, err := CompareGap(ctx, c)
 	noProof, lacksProof := errors.AsType[*NoProofError](err)
 	if !lacksProof {
@@ -62,9 +66,6 @@ func CompareGapFirst(ctx context.Context, c Comparison, beforeAll func(why strin
 	}
 	return Compare(ctx, c)
 }
-
-// onlyGap reports whether the run is that of CompareGap.
-func (r *run) onlyGap() bool { return r.tails != nil }
 
 // beginAtCuts checks the cuts, and notes for each stream the lowest one.
 func (r *run) beginAtCuts(context.Context) error {

@@ -109,7 +109,7 @@ func (r *run) request() request {
 		dismissed:        r.Dismissed,
 		fromFirstMessage: r.FromFirstMessage,
 		heldFrom:         r.HeldFrom,
-		onlyGap:          r.onlyGap(),
+		onlyGap:          r.found.OnlyGap,
 	}
 	if r.Recent {
 		q.recentFrom = r.Memory.floor

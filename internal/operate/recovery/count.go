@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/tidegate-cdc/tidegate/internal/accounting/repair"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/verify"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
@@ -22,31 +23,24 @@ func (r *Recovery) counting() verify.Options {
 // count adds a comparison to the state. After a lost slot, it compares only the gap if that has proof.
 func (r *Recovery) count(ctx context.Context) error {
 	o := r.counting()
+	announce := func(why string) { repair.AnnounceWhole(r.verifier.Source.Log, r.o.OnWhole, why) }
 	if gapFirst, whyNot := r.State.GapFirst(); gapFirst {
 		o.GapFirst = func(why string) error {
-			r.announceWhole(why)
+			announce(why)
 			return nil
 		}
 	} else if whyNot != "" {
-		r.announceWhole(whyNot)
+		announce(whyNot)
 	}
-	found, err := r.verifier.Verify(ctx, o)
+	found, err := r.verifier.Verify(ctx, repair.Verify, o)
 	if err != nil {
 		return err
 	}
-	r.takeCounts(found)
+	r.takeCounts(found.After)
 	if gap := r.verifier.Gap(); gap != nil { // the bridge may have opened it while the comparison waited
 		r.State.Gap = gap.String()
 	}
 	return found.Close()
-}
-
-// announceWhole says why all rows are compared while new events wait.
-func (r *Recovery) announceWhole(why string) {
-	r.verifier.Source.Log.Info("comparing all rows before new events flow", "reason", why)
-	if r.o.OnWhole != nil {
-		r.o.OnWhole(why)
-	}
 }
 
 // countConfirmed compares the rows that a stopped bridge had finished. That can show an incident, but not that there is none.
@@ -54,12 +48,12 @@ func (r *Recovery) announceWhole(why string) {
 func (r *Recovery) countConfirmed(ctx context.Context) error {
 	o := r.counting()
 	o.OnlyConfirmed = true
-	found, err := r.verifier.Verify(ctx, o)
+	found, err := r.verifier.Verify(ctx, repair.Verify, o)
 	if err != nil {
 		return err
 	}
-	if found.Missing()+found.LeftOut() > 0 {
-		r.takeCounts(found)
+	if found.After.Missing()+found.After.LeftOut() > 0 {
+		r.takeCounts(found.After)
 	}
 	return found.Close()
 }

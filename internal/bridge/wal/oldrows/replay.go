@@ -162,10 +162,7 @@ func (r *ReplayOptions) compare(ctx context.Context, s *pipeline.Session, c miss
 
 // beforeAll says why all rows are compared, and calls Replan. It then sets r.Whole, so that a replay that begins again does not plan again.
 func (r *ReplayOptions) beforeAll(ctx context.Context, s *pipeline.Session, c missing.Comparison, why string) error {
-	s.Log.Info("comparing all rows before new events flow", "reason", why)
-	if r.OnWhole != nil {
-		r.OnWhole(why)
-	}
+	repair.AnnounceWhole(s.Log, r.OnWhole, why)
 	if r.Replan == nil {
 		return nil
 	}
