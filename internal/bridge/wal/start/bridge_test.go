@@ -123,8 +123,7 @@ func TestInstancesThatStartTogetherShareOneSlot(t *testing.T) {
 	}
 }
 
-// The second instance mistakes the new slot for the remains of an interrupted copy, drops it, and creates another one. If the first
-// instance then used that slot, rows committed between the two slots would be neither in its snapshot nor in the replication stream.
+// Without the start lock, the second instance takes the new slot for that of an interrupted copy, and has a snapshot of its own.
 func TestRowsCommittedDuringAConcurrentFirstStartAreNotLost(t *testing.T) {
 	pg := testkit.SharedPostgres(t)
 	url := pg.PlainDatabase(t)
@@ -133,12 +132,12 @@ func TestRowsCommittedDuringAConcurrentFirstStartAreNotLost(t *testing.T) {
 	testkit.Exec(t, url, inprocess.InsertRow)
 	cfg := inprocess.LeastPrivilegeConfig(t, pg, url, nats, inprocess.Config+"slot: {snapshot: publish}\n")
 	disableStartLock(t, url)
-	created, recreated, acquired := make(chan bool), make(chan bool), make(chan bool)
+	created, joined, acquired := make(chan bool), make(chan bool), make(chan bool)
 	var first, again, took sync.Once
 	one := inprocess.StartWithLogHook(t, cfg, func(message string) {
 		switch message {
 		case "created the slot":
-			first.Do(func() { close(created); <-recreated })
+			first.Do(func() { close(created); <-joined })
 		case "streaming", "session failed; retrying":
 			took.Do(func() { close(acquired) })
 		}
@@ -146,8 +145,8 @@ func TestRowsCommittedDuringAConcurrentFirstStartAreNotLost(t *testing.T) {
 	awaitClosed(t, created, "the first slot is not created")
 	testkit.Exec(t, url, inprocess.InsertRow)
 	two := inprocess.StartWithLogHook(t, cfg, func(message string) {
-		if message == "created the slot" {
-			again.Do(func() { close(recreated); <-acquired })
+		if strings.HasPrefix(message, "reading the slot ahead") {
+			again.Do(func() { close(joined); <-acquired })
 		}
 	})
 	awaitClosed(t, acquired, "the first instance does not acquire the slot")
@@ -159,6 +158,23 @@ func TestRowsCommittedDuringAConcurrentFirstStartAreNotLost(t *testing.T) {
 			t.Error(err)
 		}
 	}
+}
+
+// A row that is committed between two slots is neither in the first one's snapshot, nor in the second one's stream.
+func TestAStartDoesNotUseItsSnapshotWithAnotherSlot(t *testing.T) {
+	pg := testkit.SharedPostgres(t)
+	url := pg.PlainDatabase(t)
+	nats := inprocess.LeastPrivilegeNATS(t)
+	testkit.Exec(t, url, inprocess.OutboxTable)
+	testkit.Exec(t, url, inprocess.InsertRow)
+	cfg := inprocess.LeastPrivilegeConfig(t, pg, url, nats, inprocess.Config+"slot: {snapshot: publish}\n")
+	b, resume := inprocess.StartPaused(t, cfg, "created the slot")
+	testkit.Exec(t, url, "SELECT pg_drop_replication_slot($1)", cfg.Slot.Name)
+	testkit.Exec(t, url, inprocess.InsertRow)
+	testkit.Exec(t, url, "SELECT pg_create_logical_replication_slot($1, 'pgoutput')", cfg.Slot.Name)
+	resume()
+	b.Eventually(t, 20*time.Second, func() bool { return inprocess.Messages(t, nats.JetStream(t), "OUTBOX") == 2 }, "both rows are stored")
+	b.Stop(t)
 }
 
 // interruptFirstStart starts a bridge and stops it after it has created its slot. In between, a row is inserted and deleted: its

@@ -219,9 +219,8 @@ func TestAnEarlierAttemptDecidesOnACopyOnlyIfNothingIsPublished(t *testing.T) {
 
 func TestAFailedCountIsNotTakenForAnEmptyOutbox(t *testing.T) {
 	for name, found := range map[string]startState{
-		"first start":      {create: true},
-		"adopted slot":     {slot: &slot.State{}},
-		"interrupted copy": {slot: &slot.State{}, checkpoint: &publish.Checkpoint{Phase: pipeline.PhaseInitial}, deletes: true},
+		"first start":  {create: true},
+		"adopted slot": {slot: &slot.State{}},
 	} {
 		found.rows = func() (int64, string, error) { return 0, "", context.DeadlineExceeded }
 		if mode, err := found.choose(); !errors.Is(err, context.DeadlineExceeded) {
