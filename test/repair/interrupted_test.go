@@ -235,9 +235,13 @@ func (h *interruptedCopy) finish() {
 	})
 }
 
+// wantSuccess also accepts a recovery that has left the replay to a standby, as slot.on_lost: replay lets it.
 func (h *interruptedCopy) wantSuccess(command *testkit.Process) {
 	h.t.Helper()
-	if code := command.Wait(h.t, time.Minute); code != 0 {
+	code := command.Wait(h.t, time.Minute)
+	standbyReplays := len(h.bridges) > 0 && strings.Contains(h.Config, "on_lost: replay")
+	yields := standbyReplays && code == 3 && strings.Contains(command.Log(), "wait for the process that holds slot")
+	if code != 0 && !yields {
 		h.t.Errorf("%s exited with code %d:\n%s", h.task.command, code, command.Log())
 	}
 }
