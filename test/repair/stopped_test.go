@@ -74,13 +74,9 @@ func (s *awaited) fillStream() {
 	s.editStream(func(i *jetstream.StreamInfo) { i.Config.MaxMsgs = int64(i.State.Msgs) })
 }
 
-// loseMessagesAndFillStream also writes a row with polling, because a poller reports a full stream only for pending rows.
 func (s *awaited) loseMessagesAndFillStream() {
 	deleteEveryNth(s.t, s.System, 5)
 	s.fillStream()
-	if s.Mode.Polls() {
-		s.write(1, 10)
-	}
 }
 
 func (s *awaited) liftLimits() {

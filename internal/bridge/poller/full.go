@@ -10,6 +10,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
+	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -50,15 +51,15 @@ func (f *fullStreams) any() bool {
 	return len(f.refused) > 0
 }
 
-// record notes the result of a batch, and makes the instance not ready while any stream is full. stored is the number of the batch's
+// record notes the result of a batch or of requested rows, and makes the instance not ready while any stream is full. stored is the number of the batch's
 // finished rows, and full means that it ended with errStreamFull.
 //
 // A stream begins to count as full when it takes no row of a batch. That ends when it takes a row, or when f.forget has passed since
 // its last refusal.
-func (f *fullStreams) record(t *table, stored int, full bool) {
+func (f *fullStreams) record(o *source.Outbox, stored int, full bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	key := outboxStream{t.Table.Name, t.StreamName}
+	key := outboxStream{o.Table.Name, o.StreamName}
 	at, known := f.refused[key]
 	switch {
 	case full && stored == 0:
@@ -67,8 +68,8 @@ func (f *fullStreams) record(t *table, stored int, full bool) {
 		delete(f.refused, key)
 	}
 	why := map[string]bool{}
-	for o := range f.refused {
-		why[instance.Refusal(publish.ReasonStreamFull, o.stream)] = true
+	for refused := range f.refused {
+		why[instance.Refusal(publish.ReasonStreamFull, refused.stream)] = true
 	}
 	if len(why) == 0 {
 		f.health.Clear(health.ProblemPublish)

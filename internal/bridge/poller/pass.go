@@ -160,7 +160,7 @@ func (w *worker) visit(ctx context.Context, tables []*table, poll pollFunc, done
 		}
 		t.adopt(w.records)
 		if w.setbacks.has(t) {
-			w.full.record(t, 0, false) // lets a report of a full stream expire, since no batch of this outbox runs to end it
+			w.full.record(t.Outbox, 0, false) // lets a report of a full stream expire, since no batch of this outbox runs to end it
 			continue
 		}
 

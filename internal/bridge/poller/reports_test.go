@@ -20,7 +20,7 @@ func TestAStreamIsReportedAsFullUntilItTakesARowItself(t *testing.T) {
 		full, reported bool
 	}{{"a", 0, true, true}, {"b", 1, false, true}, {"a", 0, false, true}, {"b", 0, true, true}, {"a", 1, false, true}, {"b", 1, false, false}} {
 		outbox := &source.Outbox{Table: &event.Table{Name: step.outbox}, StreamName: step.outbox}
-		full.record(&table{Outbox: outbox}, step.stored, step.full)
+		full.record(outbox, step.stored, step.full)
 		if got := full.health.Reported(health.ProblemPublish); got != step.reported || full.any() != got {
 			t.Errorf("step %d: reported is %t", i, got)
 		}

@@ -30,6 +30,7 @@ type requests struct {
 	parked   *parkedRows
 	sender   *sender
 	setbacks *setbacks
+	full     *fullStreams
 
 	open []*request
 	// seen is the bucket's revision of the last request that was read. The next read asks for those after it.
@@ -321,9 +322,12 @@ func (q *requests) publishNext(ctx context.Context, r *request) (changed, done b
 		}
 		q.sender.allowAtomic(false)
 		err = q.sender.whileLocked(ctx, stream, ping, func(ctx context.Context) error { return q.sender.publishLate(ctx, items, stream, answer.From) })
-		if err != nil && !errors.Is(err, errStreamFull) {
+		isFull := errors.Is(err, errStreamFull)
+		if err != nil && !isFull {
 			return false, false, err
 		}
+		unfinished := slices.DeleteFunc(slices.Clone(items), func(it inflight.Item) bool { return ownerOf(it.Row).finished })
+		q.full.record(items[0].Row.Outbox, len(items)-len(unfinished), isFull)
 	}
 
 	// Record the results in the answer. Finished counts the rows from the first of the request, without gaps. So the count stops at the

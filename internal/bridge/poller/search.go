@@ -30,7 +30,7 @@ func (w *worker) poll(ctx context.Context, t *table) (n int, again bool, err err
 		return w.publishBatch(ctx, t, due, limit)
 	}
 
-	w.full.record(t, 0, false)
+	w.full.record(t.Outbox, 0, false)
 	if w.parked.isDue() {
 		again, err = w.parked.refresh(ctx)
 	}

@@ -73,6 +73,6 @@ func (w *worker) newChores(prepared func()) *chores {
 	return &chores{
 		worker: w, res: w.res, db: w.db, tables: w.tables, parked: w.parked, records: w.records, whyOverdue: w.sender.whyOverdue,
 		presence: w.presence, lull: w.lull, setbacks: w.setbacks, prepared: prepared, unproven: w.unproven, added: w.res.Earlier().Added(w.db.Conn),
-		requests: &requests{worker: w, res: w.res, db: w.db, tables: w.tables, parked: w.parked, sender: w.sender, setbacks: w.setbacks},
+		requests: &requests{worker: w, res: w.res, db: w.db, tables: w.tables, parked: w.parked, sender: w.sender, setbacks: w.setbacks, full: w.full},
 	}
 }
