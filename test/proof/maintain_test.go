@@ -221,10 +221,11 @@ func TestMaintainDeletesOnlyOldRowsThatPollingHasMarked(t *testing.T) {
 	for _, year := range []int{2019, 2020, 2021, 2022} {
 		setup += fmt.Sprintf("CREATE TABLE of_%d PARTITION OF outbox FOR VALUES FROM ('%[1]d-01-01Z') TO ('%d-01-01Z');", year, year+1)
 	}
-	s := newScene(t, polling, setup+`CREATE TABLE recent PARTITION OF outbox FOR VALUES FROM (now() - interval '65 min') TO ('2200-01-01Z');
-		INSERT INTO outbox (id, status, aggregate_type, created_at) VALUES
+	s := newScene(t, polling, setup+`CREATE TABLE recent PARTITION OF outbox FOR VALUES FROM (now() - interval '65 min') TO ('2200-01-01Z');`+insertSQL("polled", old))
+	s.runBridge()
+	s.exec(`INSERT INTO outbox (id, status, aggregate_type, created_at) VALUES
 		('dropped', 'SENT', 'order', '2019-06-01'), ('pending', 'NEW', 'order', '2020-06-01'), ('failed', 'FAILED', 'order', '2021-06-01'),
-		('foreign', 'SENT', 'cart', '2022-06-01'), ('young', 'SENT', 'order', `+unripe+`), ('ripe', 'SENT', 'order', `+ripe+`),
+		('foreign', 'SENT', 'cart', '2022-06-01'), ('young', 'SENT', 'order', ` + unripe + `), ('ripe', 'SENT', 'order', ` + ripe + `),
 		('deleted', 'SENT', 'order', '2001-01-01'), ('pending2', 'NEW', 'order', '2001-01-01'), ('failed2', 'FAILED', 'order', '2001-01-01'),
 		('foreign2', 'SENT', 'cart', '2001-01-01'), (NULL, 'SENT', 'order', '2001-01-01'), ('young2', 'SENT', 'order', '2300-01-01')`)
 	s.wantMaintained("pending failed foreign young pending2 failed2 foreign2 null young2")

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/tidegate-cdc/tidegate/internal/accounting/earlier"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
@@ -107,9 +108,10 @@ func mayBeOfForeignServer(err error) bool {
 // stop sets an outbox back because of an error, and returns nil. With final, this process does not try the outbox again.
 //
 // It returns the error instead if all outboxes have failed, if the source has only one, or if the poller runs for a command. That ends
-// the session, and errorpolicy decides whether another follows.
+// the session, and errorpolicy decides whether another follows. But an outbox that waits for an operator's decision ends no command.
 func (w *worker) stop(t *table, err error, final bool) error {
-	if w.res.ForCommand || len(w.tables) == 1 {
+	endsCommand := w.res.ForCommand && !errors.As(err, new(earlier.UndecidedError))
+	if endsCommand || len(w.tables) == 1 {
 		return err
 	}
 	w.setbacks.fail(t.Table.Name, err, final)
