@@ -1,4 +1,4 @@
-package metrics
+package metrics_test
 
 import (
 	"flag"
@@ -17,6 +17,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/inbox"
 	"github.com/tidegate-cdc/tidegate/inbox/inboxprom"
 	"github.com/tidegate-cdc/tidegate/internal/accounting/records"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/metrics"
 	"github.com/tidegate-cdc/tidegate/internal/consumers"
 	"github.com/tidegate-cdc/tidegate/internal/deliver"
 	"github.com/tidegate-cdc/tidegate/internal/operate/maintain"
@@ -80,28 +81,11 @@ func TestEveryLabelHasFewValues(t *testing.T) {
 	}
 }
 
-func TestEventTypesAreCapped(t *testing.T) {
-	m := New("tidegate")
-	for i := range 3 * maxEventTypes {
-		m.EventType(fmt.Appendf(nil, "type-%d", i)).Inc()
-	}
-	all, err := m.Registry.Gather()
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, f := range all {
-		if f.GetName() == "outbox_rows_relayed_total" && len(f.GetMetric()) == maxEventTypes+1 {
-			return
-		}
-	}
-	t.Errorf("outbox_rows_relayed_total does not have %d event types and other", maxEventTypes)
-}
-
 // sampled returns the metrics of a bridge and of tidegate maintain with one sample in each, because a vector without samples is not
 // exported.
-func sampled() *Metrics {
-	m := New("tidegate")
-	for _, v := range []*prometheus.CounterVec{m.relayed, m.retries, m.LookupRows, m.DirectChanges} {
+func sampled() *metrics.Metrics {
+	m := metrics.New("tidegate")
+	for _, v := range m.CountersWithOneLabel() {
 		v.WithLabelValues("x")
 	}
 	m.LSNs.Set(1, 1)

@@ -71,3 +71,20 @@ func TestLabelsFromUsersDataAreBounded(t *testing.T) {
 		t.Errorf("%v rows are counted, and %v of the short type", counted, placed)
 	}
 }
+
+func TestEventTypesAreCapped(t *testing.T) {
+	m := New("tidegate")
+	for i := range 3 * maxEventTypes {
+		m.EventType(fmt.Appendf(nil, "type-%d", i)).Inc()
+	}
+	all, err := m.Registry.Gather()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, f := range all {
+		if f.GetName() == "outbox_rows_relayed_total" && len(f.GetMetric()) == maxEventTypes+1 {
+			return
+		}
+	}
+	t.Errorf("outbox_rows_relayed_total does not have %d event types and other", maxEventTypes)
+}
