@@ -29,6 +29,9 @@ type Checkpoint struct {
 	Confirmable decoder.LSN
 	// Streams holds each stream's mark. Rows after Position are stored after it.
 	Streams map[string]Mark
+	// Covered holds, for a stream whose mark is held back, the sequence up to which the rows that were read from tables are finished. A start
+	// need not remember their messages, of which a replay may have stored millions.
+	Covered map[string]uint64
 	// Passed records how far beyond its mark each stream holds no row after Position. It is nil
 	// if that is not known.
 	Passed json.RawMessage
@@ -170,6 +173,7 @@ type checkpointEntry struct {
 	CommittedBy  time.Time              `json:"committed_by,omitzero"`
 	Confirmable  string                 `json:"confirmable"`
 	Streams      map[string]Mark        `json:"streams"`
+	Covered      map[string]uint64      `json:"covered,omitempty"`
 	Passed       json.RawMessage        `json:"passed,omitempty"`
 	Subjects     map[string][]string    `json:"subjects,omitempty"`
 	Phase        string                 `json:"phase,omitempty"`
@@ -201,6 +205,7 @@ func (cp *Checkpoint) encode(writer string) ([]byte, error) {
 		CommittedBy:  cp.CommittedBy,
 		Confirmable:  cp.Confirmable.String(),
 		Streams:      cp.Streams,
+		Covered:      cp.Covered,
 		Passed:       cp.Passed,
 		Subjects:     cp.Subjects,
 		Phase:        cp.Phase,
@@ -252,6 +257,7 @@ func decodeCheckpoint(data []byte) (cp *Checkpoint, writer string, err error) {
 		Identity:     e.Identity,
 		CommittedBy:  e.CommittedBy,
 		Streams:      e.Streams,
+		Covered:      e.Covered,
 		Passed:       e.Passed,
 		Subjects:     e.Subjects,
 		Phase:        e.Phase,

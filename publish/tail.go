@@ -62,6 +62,11 @@ type insert struct {
 // ReadTail reads the headers of the source's messages that s holds after a stream sequence. It reads up to the last sequence that
 // the leader reported at the start, and changes nothing in the stream.
 func (s *Stream) ReadTail(ctx context.Context, after uint64, source string) (*Tail, error) {
+	return s.ReadUncovered(ctx, after, 0, source)
+}
+
+// ReadUncovered is ReadTail without the messages before the sequence covered whose rows were read from their tables: see Checkpoint.Covered.
+func (s *Stream) ReadUncovered(ctx context.Context, after, covered uint64, source string) (*Tail, error) {
 	state, err := s.Info(ctx)
 	if err != nil {
 		return nil, err
@@ -75,7 +80,9 @@ func (s *Stream) ReadTail(ctx context.Context, after uint64, source string) (*Ta
 		if err != nil {
 			return nil, err
 		}
-		t.Add(m)
+		if m.Seq >= covered || !m.Position().IsZero() {
+			t.Add(m)
+		}
 	}
 	return t, nil
 }

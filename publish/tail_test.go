@@ -85,6 +85,28 @@ func TestTailFindsRowsByIDAndPosition(t *testing.T) {
 	}
 }
 
+func TestATailForgetsOnlyCoveredRowsThatWereReadFromTheirTables(t *testing.T) {
+	c := connect(t, startServer(t, nil))
+	s := ensure(t, c, StreamConfig{Name: "S"}, "x.*")
+	rows := []*Row{rowFor(s, "a", 1), rowFor(s, "a", 2), rowFor(s, "a", 3), rowFor(s, "a", 4)}
+	for _, r := range rows[1:] {
+		r.Position, r.Msg.Headers = event.Position{}, r.Msg.Headers[:3]
+	}
+	for _, r := range rows {
+		put(t, c, r)
+	}
+
+	tail, err := s.ReadUncovered(testContext(t), 0, 3, "src")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i, want := range []bool{true, false, true, true} {
+		if _, has := tail.Stored(rows[i]); has != want {
+			t.Errorf("the tail has row %d: %t", i+1, has)
+		}
+	}
+}
+
 func TestTailReportsWhetherARowMayHaveBeenRemoved(t *testing.T) {
 	c := connect(t, startServer(t, nil))
 	for name, remove := range map[string]func(jetstream.Stream) error{

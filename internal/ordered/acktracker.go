@@ -13,11 +13,14 @@ type Progress struct {
 	Position event.Position
 	// Marks holds the mark of each stream that belongs to Position, by stream name.
 	Marks map[string]publish.Mark
+	// Covered holds, for each stream whose mark waits for rows that the slot may send again, the sequence that the mark would have otherwise.
+	Covered map[string]uint64
 }
 
 // Progress returns how far rows are finished without a gap, and the marks from which a restart has to read the streams.
 func (p *Publisher) Progress() Progress {
-	return Progress{FinishedRows: p.tracker.finished, Position: p.tracker.position, Marks: p.tracker.marks()}
+	marks, covered := p.tracker.marks()
+	return Progress{FinishedRows: p.tracker.finished, Position: p.tracker.position, Marks: marks, Covered: covered}
 }
 
 // ackTracker numbers rows in the order in which checkpoints cover them, and holds the rows that no written checkpoint covers yet.
@@ -245,9 +248,9 @@ func (t *ackTracker) resumeMarkOf(r *Row) publish.Mark { return t.at(r.ord).resu
 
 // marks returns each stream's mark: the lowest resume mark of the rows that were sent after the finished ones or, if there are
 // none, the newest acknowledged message. While the slot may still send rows again that were stored before this session, the mark
-// stays where the session began to read.
-func (t *ackTracker) marks() map[string]publish.Mark {
-	marks := make(map[string]publish.Mark, len(t.streams))
+// stays where the session began to read, and covered has the sequence that it would have otherwise.
+func (t *ackTracker) marks() (marks map[string]publish.Mark, covered map[string]uint64) {
+	marks = make(map[string]publish.Mark, len(t.streams))
 	for ord := t.finished; ord < t.sentEnd; ord++ {
 		f := t.at(ord).resumeMark
 		if f == nil {
@@ -264,10 +267,14 @@ func (t *ackTracker) marks() map[string]publish.Mark {
 			marks[name] = b.mark()
 		}
 		if t.reached.Compare(b.until) < 0 {
+			if covered == nil {
+				covered = map[string]uint64{}
+			}
+			covered[name] = marks[name].Seq
 			marks[name] = b.from.Mark
 		}
 	}
-	return marks
+	return marks, covered
 }
 
 func (a *streamAcks) mark() publish.Mark { return publish.Mark{Seq: a.high, MsgID: a.highID} }

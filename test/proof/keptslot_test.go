@@ -10,6 +10,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 	"github.com/tidegate-cdc/tidegate/internal/testkit/inprocess"
+	"github.com/tidegate-cdc/tidegate/publish"
 )
 
 // writeAndDelete commits a row whose only copy is in the slot.
@@ -97,6 +98,35 @@ func TestAnIntactSlotPutsNoExpiredRowInDoubt(t *testing.T) {
 
 	s.recover(flags{})
 	s.wantStored("stored new")
+}
+
+// The slot sends a row again that the stream has kept. Its message holds the stream's mark back during the whole replay.
+func TestAStartAfterAReplayRemembersOnlyRowsThatTheSlotSendsAgain(t *testing.T) {
+	t.Parallel()
+	s := newScene(t, withSlot, plainTable+insertSQL("lost1 lost2 lost3", young))
+	s.runBridge()
+	s.exec("SELECT pg_copy_logical_replication_slot('tidegate', 'earlier')")
+	s.exec(insertSQL("kept", young))
+	s.runBridge()
+	s.wantStored("lost1 lost2 lost3 kept")
+	s.exec("SELECT pg_drop_replication_slot('tidegate')")
+	s.exec("SELECT pg_copy_logical_replication_slot('earlier', 'tidegate')")
+	s.must(s.js.DeleteKeyValue(t.Context(), publish.Bucket))
+	for seq := range uint64(3) {
+		s.must(s.stream().DeleteMsg(t.Context(), seq+1))
+	}
+	s.forgetIDs()
+
+	var afterReplay *publish.Checkpoint
+	s.recover(flags{all: true, progress: func(p missing.Progress) {
+		if strings.Contains(p.Doing, "next step: compare") {
+			afterReplay, _ = s.conn.ReadCheckpoint(t.Context(), "app")
+		}
+	}})
+	s.wantStored("lost1 lost2 lost3")
+	if mark, covered := afterReplay.Streams["OUTBOX"].Seq, afterReplay.Covered["OUTBOX"]; mark >= 4 || covered != s.readUpTo {
+		t.Errorf("the mark is %d, and the rows of the replay are covered up to %d of %d", mark, covered, s.readUpTo)
+	}
 }
 
 func TestTheSlotGoesFirstAfterAnAlteredPublication(t *testing.T) {

@@ -170,6 +170,7 @@ func (s *Session) progress(now time.Time) pendingCheckpoint {
 	p := s.Publisher.Progress()
 	point := s.saved
 	point.Streams = p.Marks
+	point.Covered = p.Covered
 	point.WrittenAt = s.checkpointTime(now)
 	point.Subjects = map[string][]string{}
 	for _, st := range s.o.Streams {

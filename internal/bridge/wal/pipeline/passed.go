@@ -76,8 +76,9 @@ func (s *Session) passEnds(point *publish.Checkpoint) bool {
 	return true
 }
 
-// readAfterPassed reads a stream after a mark, or after a passed end if that is later and the stream still has it.
-func (s *Session) readAfterPassed(ctx context.Context, st *publish.Stream, mark publish.Mark, passed streamcheck.End) (*publish.Tail, error) {
+// readAfterPassed reads a stream after a mark, or after a passed end if that is later and the stream still has it. covered is as in
+// publish.Stream.ReadUncovered.
+func (s *Session) readAfterPassed(ctx context.Context, st *publish.Stream, mark publish.Mark, passed streamcheck.End, covered uint64) (*publish.Tail, error) {
 	if passed.Seq > mark.Seq {
 		tail, err := st.ReadTail(ctx, passed.Seq, s.sourceName())
 		if err != nil {
@@ -92,5 +93,5 @@ func (s *Session) readAfterPassed(ctx context.Context, st *publish.Stream, mark 
 			return tail, nil
 		}
 	}
-	return st.ReadTail(ctx, mark.Seq, s.sourceName())
+	return st.ReadUncovered(ctx, mark.Seq, covered, s.sourceName())
 }

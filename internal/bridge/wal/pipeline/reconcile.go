@@ -63,7 +63,7 @@ func (s *Session) startReconcile(now time.Time) {
 				continue
 			}
 			var tail *publish.Tail
-			if tail, err = s.readAfterPassed(ctx, q.stream, q.after, passed[q.stream.Name]); err != nil {
+			if tail, err = s.readAfterPassed(ctx, q.stream, q.after, passed[q.stream.Name], 0); err != nil {
 				break
 			}
 			tails = append(tails, tail)

@@ -234,15 +234,19 @@ func (s *Session) readTail(ctx context.Context, st *publish.Stream) error {
 	cp := s.saved
 	if s.o.Mode == ModeCopy || len(cp.Adding) > 0 {
 		cp.Streams = cp.InitialFrom
+		cp.Covered = nil
 	}
-	covered := cp.Streams[st.Name]
+	if st == s.bucket { // its entries are no events
+		cp.Covered = nil
+	}
+	mark := cp.Streams[st.Name]
 	st.SetWritten(cp.Subjects[st.Name], cp.Newest(st.Name))
 	st.IgnoreOrderUpTo(cp.ForeignUpTo[st.Name])
 	st.SetLostUpTo(cp.Lost[st.Name])
-	if err := s.streamChecker.Add(ctx, st, cp.Fingerprints[st.Name], covered); err != nil {
+	if err := s.streamChecker.Add(ctx, st, cp.Fingerprints[st.Name], mark); err != nil {
 		return errorpolicy.FromNATS(history.WithPosition(err, &cp))
 	}
-	tail, err := s.readAfterPassed(ctx, st, covered, passedEndsOf(&cp)[st.Name])
+	tail, err := s.readAfterPassed(ctx, st, mark, passedEndsOf(&cp)[st.Name], cp.Covered[st.Name])
 	if err != nil {
 		return errorpolicy.FromNATS(err)
 	}
