@@ -54,6 +54,8 @@ type Plan struct {
 
 	Next *publish.Checkpoint `json:"-"`
 
+	// beforeSlot is the last position that the slot does not send.
+	beforeSlot event.Position
 	// readAfter holds, by stream, the message after which the next session reads. A stream without an entry is read from before the slot's rows.
 	readAfter map[string]publish.Mark
 }
@@ -68,6 +70,7 @@ func Rebase(source string, cp *publish.Checkpoint, s *Server, streams []Stream, 
 		Streams: map[string]publish.Mark{}, Fingerprints: map[string]publish.Fingerprint{},
 	}
 
+	p.beforeSlot = lastBefore(s.History.At(s.Confirmed-1), s.Confirmed)
 	p.readAfter = map[string]publish.Mark{}
 	switch {
 	case cp == nil:
@@ -111,8 +114,7 @@ func Rebase(source string, cp *publish.Checkpoint, s *Server, streams []Stream, 
 // rows.
 func (p *Plan) sendAgain(s *Server, streams []Stream) {
 	lost := slices.ContainsFunc(streams, func(st Stream) bool { return st.Lost != nil })
-	before := lastBefore(s.History.At(s.Confirmed-1), s.Confirmed)
-	if !lost || p.Next.Position.Compare(before) <= 0 {
+	if !lost || p.Next.Position.Compare(p.beforeSlot) <= 0 {
 		return
 	}
 	for _, st := range streams {
@@ -120,7 +122,7 @@ func (p *Plan) sendAgain(s *Server, streams []Stream) {
 			p.reportRemovals(st, s)
 		}
 	}
-	p.backToSlot(s)
+	p.backToSlot()
 }
 
 // reportRemovals adds a finding if a stream removes messages by itself: it cannot show whether rows that the slot sends again were
@@ -132,11 +134,18 @@ func (p *Plan) reportRemovals(st Stream, s *Server) {
 	}
 }
 
-// backToSlot sets the checkpoint's position to that of the slot. Rows before it were confirmed and are not sent again.
-func (p *Plan) backToSlot(s *Server) {
-	p.Next.Position = lastBefore(s.History.At(s.Confirmed-1), s.Confirmed)
-	p.Next.Confirmable = s.Confirmed
+// backToSlot moves the checkpoint and the marks back to the slot's position.
+func (p *Plan) backToSlot() {
+	p.BeginAtSlot()
 	p.readAfter = nil
+}
+
+// BeginAtSlot sets the checkpoint's position to that of the slot, and returns its confirmed LSN. A session then skips exactly the
+// transactions before it, even if a restart of the server sets the slot back.
+func (p *Plan) BeginAtSlot() decoder.LSN {
+	p.Next.Position = p.beforeSlot
+	p.Next.Confirmable = p.beforeSlot.Commit + 1
+	return p.Next.Confirmable
 }
 
 func (p *Plan) addFinding(lost, what string, args ...any) {
@@ -243,7 +252,7 @@ func (p *Plan) diverged(cp *publish.Checkpoint, s *Server, why *DivergedError, s
 		return
 	}
 	// The same position may stand for different rows in the two histories, so the checkpoint's position cannot be kept.
-	p.backToSlot(s)
+	p.backToSlot()
 }
 
 // lastBefore returns the last position before an LSN.

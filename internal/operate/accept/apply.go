@@ -41,8 +41,7 @@ func (a *Acceptance) Apply(ctx context.Context) error {
 func (a *Acceptance) ApplyToRestore(ctx context.Context, lock *slotlock.Lock, lostRowsGoFirst bool) error {
 	if lostRowsGoFirst {
 		a.Next.Phase = pipeline.PhaseReplay
-		a.Next.IntactAt = a.oldSlot.Confirmed
-		a.Next.Confirmable = a.oldSlot.Confirmed
+		a.Next.IntactAt = a.Plan.BeginAtSlot()
 	}
 	if err := a.apply(ctx, lock, a.whole); err != nil {
 		return errorpolicy.ToExit(err)
