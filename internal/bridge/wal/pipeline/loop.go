@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/decoder"
+	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 )
 
@@ -151,7 +152,8 @@ func (s *Session) dispatch(it inflight.Item, now time.Time) bool {
 	case r.Outbox != nil && r.Outbox.Changes != nil:
 		s.dispatchChange(r, now)
 	case r.Unpublishable != nil || s.parker.MustWait(r):
-		if s.parker.IsFull() {
+		isLost := r.Event.Late == event.LateRepair // like a requested row, it passes the limit, because all bridges wait for the recovery
+		if s.parker.IsFull() && !isLost {
 			return false
 		}
 		r.Number = s.tracker.addRow(r.Event.CommittedAt)
