@@ -82,7 +82,7 @@ func (s *Starter) checkSourceName(ctx context.Context, srv *slot.Server) error {
 func (s *Starter) checkOrder(ctx context.Context, found *findings, next pipeline.StartMode) error {
 	sql := found.sql
 	if next == pipeline.ModeReplay {
-		return s.source.RequireOrder(ctx, sql, s.replayOptions().Unordered)
+		return s.source.RequireOrder(ctx, sql, s.replayOptions(found.checkpoint).Unordered)
 	}
 	described, err := found.describe(ctx, s.source)
 	if err != nil {

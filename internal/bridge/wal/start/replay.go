@@ -12,6 +12,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/oldrows"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
+	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
@@ -35,10 +36,14 @@ func (s *Starter) MayReplaceSlot() bool {
 
 func (s *Starter) replayOnly() bool { return s.Replay != nil && !s.Replay.Follow }
 
-// replayOptions returns s.Replay. A replay because of slot.on_lost uses the defaults.
-func (s *Starter) replayOptions() *oldrows.ReplayOptions {
-	if s.Replay != nil {
+// replayOptions returns s.Replay. A replay because of slot.on_lost uses the defaults. If it continues a recovery from a loss in NATS, it
+// leaves out the rows in doubt, because it does not know the operator's choice. The gap then stays open for tidegate recover.
+func (s *Starter) replayOptions(cp *publish.Checkpoint) *oldrows.ReplayOptions {
+	switch {
+	case s.Replay != nil:
 		return s.Replay
+	case cp.HasIntactSlot():
+		return &oldrows.ReplayOptions{Window: missing.Window{Recovery: true}, Unordered: true}
 	}
 	return &oldrows.ReplayOptions{}
 }

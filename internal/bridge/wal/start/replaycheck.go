@@ -56,7 +56,7 @@ func (s *Starter) checkReplay(ctx context.Context, sql *pgx.Conn, srv *slot.Serv
 		if i := slices.IndexFunc(streams, func(st *publish.Stream) bool { return st.Name == out.StreamName }); i >= 0 {
 			side.Stream = streams[i]
 		}
-		if err := missing.CheckReplay(ctx, tx, side, s.replayOptions().Window); err != nil {
+		if err := missing.CheckReplay(ctx, tx, side, s.replayOptions(cp).Window); err != nil {
 			return err
 		}
 	}

@@ -146,7 +146,7 @@ func (s *Starter) sessionOptions(lock *slotlock.Lock, next pipeline.StartMode, f
 func (s *Starter) oldRows(mode pipeline.StartMode, adding []string, from *oldrows.Snapshot) pipeline.OldRows {
 	return func(ctx context.Context, session *pipeline.Session, left publish.Checkpoint) error {
 		if mode == pipeline.ModeReplay {
-			return s.replayOptions().CopyMissing(ctx, session, from, left)
+			return s.replayOptions(&left).CopyMissing(ctx, session, from, left)
 		}
 		outboxes := s.source.Outboxes
 		if mode == pipeline.ModeResume {
