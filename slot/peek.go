@@ -92,6 +92,14 @@ func (p *peeker) Idle(walEnd decoder.LSN) {
 func (p *peeker) Full() bool { return false }
 func (p *peeker) Flush()     {}
 
+// Advance lets a free slot pass the transactions that were committed before an LSN, which Peek must have reached.
+func Advance(ctx context.Context, sql *pgx.Conn, slot string, to decoder.LSN) error {
+	if _, err := sql.Exec(ctx, "SELECT pg_replication_slot_advance($1, $2::text::pg_lsn)", slot, to.String()); err != nil {
+		return fmt.Errorf("advance slot %s: %w", slot, err)
+	}
+	return nil
+}
+
 // FreeWalsenders returns how many walsenders other programs leave to the slot's own readers.
 func FreeWalsenders(ctx context.Context, sql *pgx.Conn, slot string) (n int, err error) {
 	const query = `SELECT current_setting('max_wal_senders')::int - count(*) FROM pg_stat_replication WHERE application_name <> $1`

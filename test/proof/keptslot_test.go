@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/nats-io/nats.go/jetstream"
+
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
@@ -58,11 +60,10 @@ func TestLostRowsGoBeforeThoseOfTheSlot(t *testing.T) {
 	s.wantGap(false)
 }
 
-func TestNoBridgeOvertakesAnInterruptedRecovery(t *testing.T) {
-	t.Parallel()
-	s := sceneAfterRestore(t)
-	s.writeAndDelete("deleted")
-	ctx, interrupt := context.WithCancel(t.Context())
+// interruptRecovery ends a recovery after it has accepted the loss, and before it has published a row.
+func (s *scene) interruptRecovery() {
+	s.Helper()
+	ctx, interrupt := context.WithCancel(s.Context())
 	defer interrupt()
 	r := s.plan(flags{progress: func(p missing.Progress) {
 		if strings.Contains(p.Doing, "keep slot") {
@@ -70,8 +71,16 @@ func TestNoBridgeOvertakesAnInterruptedRecovery(t *testing.T) {
 		}
 	}})
 	if done, _ := r.Apply(ctx); done.Done {
-		t.Fatal("the recovery was not interrupted")
+		s.Fatal("the recovery was not interrupted")
 	}
+	s.awaitFreeSlot()
+}
+
+func TestNoBridgeOvertakesAnInterruptedRecovery(t *testing.T) {
+	t.Parallel()
+	s := sceneAfterRestore(t)
+	s.writeAndDelete("deleted")
+	s.interruptRecovery()
 
 	bridge := inprocess.Start(t, s.config())
 	bridge.Eventually(t, timeout, bridge.StandsBy, "the bridge stands by")
@@ -81,6 +90,73 @@ func TestNoBridgeOvertakesAnInterruptedRecovery(t *testing.T) {
 	s.exec(insertSQL("newer", young))
 	s.recover(flags{})
 	s.wantStored("lost deleted newer")
+	s.wantGap(false)
+}
+
+// A restart of PostgreSQL sets a slot back to where it was last saved.
+func TestARecoveryLosesNoRowThatASetBackSlotSendsAgain(t *testing.T) {
+	t.Parallel()
+	s := newScene(t, withSlot, plainTable)
+	s.runBridge()
+	s.exec("SELECT pg_copy_logical_replication_slot('tidegate', 'earlier')")
+	s.exec(insertSQL("first", young))
+	s.exec(insertSQL("last1 last2", young))
+	s.runBridge()
+	s.wantStored("first last1 last2")
+	s.deleteStream()
+	s.interruptRecovery()
+	s.exec("SELECT pg_drop_replication_slot('tidegate')")
+	s.exec("SELECT pg_copy_logical_replication_slot('earlier', 'tidegate')")
+	s.exec(insertSQL("newer", young))
+
+	s.recover(flags{})
+	s.wantStored("first last1 last2 newer")
+}
+
+// deleteStream replaces the stream by an empty one.
+func (s *scene) deleteStream(edits ...func(*jetstream.StreamConfig)) {
+	s.Helper()
+	cfg := s.stream().CachedInfo().Config
+	for _, edit := range edits {
+		edit(&cfg)
+	}
+	s.must(s.js.DeleteStream(s.Context(), "OUTBOX"))
+	s.nats.Stream(s.T, cfg)
+	s.readUpTo = 0
+}
+
+func TestLostRowsBehindAParkedRowStopNoRecovery(t *testing.T) {
+	testkit.Heavy(t)
+	t.Parallel()
+	s := newScene(t, withSlot, plainTable+insertSQL("lost1 lost2 lost3", young))
+	s.more = "park: {max_rows: 2}"
+	s.runBridge()
+	s.exec("INSERT INTO outbox (id, payload) VALUES ('large', repeat('x', 3000))")
+	s.exec("INSERT INTO outbox (id, aggregate_id) VALUES ('other', 'b')")
+	s.runBridge()
+	s.wantStored("lost1 lost2 lost3 other")
+	s.deleteStream()
+
+	s.recover(flags{})
+	s.wantStored("other")
+}
+
+func TestOnLostContinuesTheRecoveryOfAWorkQueue(t *testing.T) {
+	testkit.Heavy(t)
+	t.Parallel()
+	s := newScene(t, withSlot, plainTable+insertSQL("lost", young))
+	workQueue := func(c *jetstream.StreamConfig) { c.Retention = jetstream.WorkQueuePolicy }
+	s.deleteStream(workQueue)
+	s.runBridge()
+	s.wantStored("lost")
+	s.deleteStream(workQueue)
+	s.interruptRecovery()
+	s.exec(insertSQL("newer", young))
+
+	s.snapshot += ", on_lost: replay"
+	s.runBridge()
+	s.recover(flags{})
+	s.wantStoredInAnyOrder("lost newer")
 	s.wantGap(false)
 }
 
@@ -141,11 +217,11 @@ func TestTheSlotGoesFirstAfterAnAlteredPublication(t *testing.T) {
 	s.wantStored("sent passed")
 }
 
-// interruptFirstStart leaves a slot that was created after the row older.
-func interruptFirstStart(t *testing.T) *scene {
+// interruptFirstStart leaves a slot that was created after the row older. at is the log message at which the bridge ends.
+func interruptFirstStart(t *testing.T, at string) *scene {
 	t.Helper()
 	s := newScene(t, withSlot, plainTable+insertSQL("older", young))
-	bridge, resume := inprocess.StartPaused(t, s.config(), "created the slot")
+	bridge, resume := inprocess.StartPaused(t, s.config(), at)
 	bridge.Cancel()
 	resume()
 	s.must(bridge.Wait(t, timeout))
@@ -155,7 +231,7 @@ func interruptFirstStart(t *testing.T) *scene {
 
 func TestAnInterruptedFirstStartKeepsItsSlot(t *testing.T) {
 	t.Parallel()
-	s := interruptFirstStart(t)
+	s := interruptFirstStart(t, "created the slot")
 	s.writeAndDelete("deleted")
 	s.exec(insertSQL("newer", young))
 
@@ -166,7 +242,7 @@ func TestAnInterruptedFirstStartKeepsItsSlot(t *testing.T) {
 
 func TestAnInterruptedFirstStartReplacesASlotThatCannotBeRead(t *testing.T) {
 	t.Parallel()
-	s := interruptFirstStart(t)
+	s := interruptFirstStart(t, "created the slot")
 	s.exec("DROP PUBLICATION tidegate")
 	s.exec(insertSQL("newer", young))
 
@@ -174,15 +250,34 @@ func TestAnInterruptedFirstStartReplacesASlotThatCannotBeRead(t *testing.T) {
 	s.wantStored("older newer")
 }
 
-func TestAnInterruptedFirstStartCopiesWhatItsPublicationHasLeftOut(t *testing.T) {
+func TestAnInterruptedFirstStartKeepsTheOrderAfterAnAlteredPublication(t *testing.T) {
 	testkit.Heavy(t)
 	t.Parallel()
-	s := interruptFirstStart(t)
-	s.exec("ALTER PUBLICATION tidegate DROP TABLE outbox")
-	s.exec(insertSQL("passed", young))
-	s.exec("ALTER PUBLICATION tidegate ADD TABLE outbox")
-	s.exec(insertSQL("sent", young))
+	for name, c := range map[string]struct {
+		deletes, recovers bool
+		want              string
+	}{
+		"the table has all rows":        {want: "older before passed after"},
+		"a recovery comes first":        {recovers: true, want: "older before passed after"},
+		"only the slot has one of them": {deletes: true, want: "older passed deleted before after"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := interruptFirstStart(t, "streaming")
+			if c.deletes {
+				s.writeAndDelete("deleted")
+			}
+			s.exec(insertSQL("before", young))
+			s.exec("ALTER PUBLICATION tidegate DROP TABLE outbox")
+			s.exec(insertSQL("passed", young))
+			s.exec("ALTER PUBLICATION tidegate ADD TABLE outbox")
+			s.exec(insertSQL("after", young))
 
-	s.runBridge()
-	s.wantStored("older passed sent")
+			if c.recovers {
+				s.recover(flags{})
+			}
+			s.runBridge()
+			s.wantStored(c.want)
+		})
+	}
 }

@@ -62,7 +62,7 @@ type scene struct {
 	js   jetstream.JetStream
 	conn *publish.Conn
 	// These are parts of the configuration.
-	outboxes, tables, snapshot string
+	outboxes, tables, snapshot, more string
 	// stored holds the ids of the rows that the stream has stored up to the sequence readUpTo, and that no check has taken yet.
 	stored   []string
 	readUpTo uint64
@@ -117,7 +117,8 @@ streams: [{name: OUTBOX, max_age: 0}]
 outboxes: [%s]
 tables: [%s]
 retention: {keep: 1h, batch: 2}
-`, s.kind, s.url, s.nats.URL(), s.outboxes, s.tables)
+%s
+`, s.kind, s.url, s.nats.URL(), s.outboxes, s.tables, s.more)
 	if s.kind == withSlot {
 		text += "slot: {snapshot: " + s.snapshot + ", verify_interval: 1h}"
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/format1"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/pipeline"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/incident"
@@ -135,6 +136,9 @@ func (a *Acceptance) plan(ctx context.Context, cp *publish.Checkpoint, srv *hist
 	a.Plan = history.Rebase(a.sourceName(), cp, srv, streams, undone.events, undone.parkedNames, now)
 	a.Next.WrittenAt = time.Now()
 	a.Next.Catalog = catalog
+	if pipeline.KeepsSlot(a.oldSlot, ofThisDatabase) && !pipeline.IsIntact(a.oldSlot, ofThisDatabase) { // the next start has to see the drift, for the rows' order
+		a.Next.Catalog = cp.Catalog
+	}
 	a.Next.Server = a.server.Encode()
 	if contest.IsCopy(&a.server, cp) {
 		a.addCopy(contest)

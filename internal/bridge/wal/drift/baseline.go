@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
@@ -79,6 +80,19 @@ func (m *Monitor) loadBaseline(cp *publish.Checkpoint) error {
 		m.lastGood = Point{baseline.At, baseline.LSN}
 	}
 	return nil
+}
+
+// Since returns the drift between a checkpoint and the last check, or nil if none is known, and the LSN of that check. Begin must have
+// succeeded, and no session may use the monitor meanwhile.
+func (m *Monitor) Since(cp *publish.Checkpoint) (upto decoder.LSN, drifted error) {
+	saved, _ := history.CatalogOf(cp)
+	if saved != nil {
+		saved = saved.Only(m.source.Slot.Tables)
+	}
+	if saved == nil {
+		return 0, nil
+	}
+	return m.last.LSN, saved.Compare(m.last)
 }
 
 // CheckSince returns the drift since the checkpoint, or nil, and the catalog with which the bridge compares once the drift is

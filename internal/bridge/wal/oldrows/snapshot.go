@@ -32,6 +32,8 @@ type Snapshot struct {
 	tx   pgx.Tx
 	// held has the keys of the rows that the slot will send.
 	held *keySet
+	// inserts counts these rows, and those without a key.
+	inserts int64
 	// straddles has the tables with a row in the transaction at Slot.Covered.
 	straddles map[string]bool
 }
@@ -52,7 +54,7 @@ type Slot struct {
 // BesideSlot takes a snapshot, and reads the slot up to there without confirming anything. sql must be idle. It returns
 // errorpolicy.ErrConcurrentStart if the slot has moved.
 func BesideSlot(ctx context.Context, src *source.Source, sql *pgx.Conn, kept Slot) (_ *Snapshot, err error) {
-	s := &Snapshot{held: newKeySet(keysInMemory), straddles: map[string]bool{}}
+	s := &Snapshot{held: newKeySet(0)}
 	defer func() {
 		if err != nil {
 			s.Close(ctx)
@@ -70,11 +72,15 @@ func BesideSlot(ctx context.Context, src *source.Source, sql *pgx.Conn, kept Slo
 	if len(src.Outboxes) == 0 {
 		return s, nil
 	}
-	return s, s.readSlot(ctx, src, sql, kept)
+	return s, s.ReadSlot(ctx, src, sql, kept)
 }
 
-// readSlot fills s.held.
-func (s *Snapshot) readSlot(ctx context.Context, src *source.Source, sql *pgx.Conn, kept Slot) error {
+// ReadSlot finds the rows that the slot holds. Call it again after the slot was advanced.
+func (s *Snapshot) ReadSlot(ctx context.Context, src *source.Source, sql *pgx.Conn, kept Slot) error {
+	s.held.close()
+	s.held = newKeySet(keysInMemory)
+	s.straddles = map[string]bool{}
+	s.inserts = 0
 	keys, err := newKeyReader(ctx, src, sql)
 	if err != nil {
 		return err
@@ -84,6 +90,10 @@ func (s *Snapshot) readSlot(ctx context.Context, src *source.Source, sql *pgx.Co
 	from := src.Slot
 	from.From = kept.Covered.Commit
 	confirmed, err := slot.Peek(ctx, from, sql, s.upto, func(row slot.Insert) error {
+		if row.Commit >= s.upto {
+			return nil
+		}
+		s.inserts++
 		table, key := keys.of(row)
 		if key == "" {
 			return nil
@@ -108,6 +118,30 @@ func (s *Snapshot) holds(table, key string) bool {
 	}
 	id, _, isDated := strings.Cut(key, "@")
 	return isDated && s.held.has(table, id)
+}
+
+// HasRowsOfSlot reports whether some outboxes have, in the snapshot, every row that the slot holds before an LSN.
+func (s *Snapshot) HasRowsOfSlot(ctx context.Context, src *source.Source, sql *pgx.Conn, kept Slot, before decoder.LSN, outboxes []*source.Outbox) (bool, error) {
+	part := &Snapshot{upto: before, held: newKeySet(0)}
+	defer part.Close(ctx)
+	if err := part.ReadSlot(ctx, src, sql, kept); err != nil {
+		return false, err
+	}
+	var present int64
+	c := copier{from: part}
+	for _, o := range outboxes {
+		err := outboxsql.Read(ctx, s.tx, o.Spec(), nil, func(row outboxsql.Row) error {
+			held, err := c.isHeld(o, row)
+			if held {
+				present++
+			}
+			return err
+		})
+		if err != nil {
+			return false, err
+		}
+	}
+	return present == part.inserts, nil
 }
 
 // MaySkip reports whether a session may skip a row of a table that counts as held, because the checkpoint covers a part of its transaction.

@@ -51,20 +51,66 @@ func (s *Starter) prepareSlot(ctx context.Context, lock *slotlock.Lock, o *pipel
 
 // keepSlot goes on with the slot of an unfinished copy or replay. The publications are checked before the snapshot is taken. So a row
 // that they have left out until then is in the snapshot, and a later change of theirs is drift.
-func (s *Starter) keepSlot(ctx context.Context, lock *slotlock.Lock, o *pipeline.Options, found *findings) (_ *oldrows.Snapshot, err error) {
+func (s *Starter) keepSlot(ctx context.Context, lock *slotlock.Lock, o *pipeline.Options, found *findings) (*oldrows.Snapshot, error) {
 	if pipeline.IsIntact(o.Found, found.checkpoint) {
-		err = s.prepareExistingSlot(ctx, o, found)
-	} else {
-		err = s.ensurePublications(ctx, lock, o.Mode, found)
+		if err := s.prepareExistingSlot(ctx, o, found); err != nil {
+			return nil, err
+		}
+		return s.snapshotBesideSlot(ctx, found)
 	}
+
+	if err := s.ensurePublications(ctx, lock, o.Mode, found); err != nil {
+		return nil, err
+	}
+	snapshot, err := s.snapshotBesideSlot(ctx, found)
 	if err != nil {
 		return nil, err
 	}
-	return s.snapshotBesideSlot(ctx, found)
+	if err := s.passDrift(ctx, lock, o.Mode, found, snapshot); err != nil {
+		snapshot.Close(ctx)
+		return nil, err
+	}
+	return snapshot, nil
+}
+
+// passDrift keeps the order if the publication may have left rows out since the interrupted attempt. Those rows are in the snapshot, and
+// would overtake the slot's older ones. So the slot is advanced beyond that time, if the snapshot has all rows that it passes.
+func (s *Starter) passDrift(ctx context.Context, lock *slotlock.Lock, mode pipeline.StartMode, found *findings, snapshot *oldrows.Snapshot) error {
+	upto, drifted := s.drift.Since(found.checkpoint)
+	if drifted == nil {
+		return nil
+	}
+	outboxes := s.source.Outboxes
+	if mode == pipeline.ModeReplay {
+		outboxes = s.source.Kept()
+	}
+	hasAll, err := snapshot.HasRowsOfSlot(ctx, s.source, found.sql, found.keptSlot(), upto, outboxes)
+	if err != nil {
+		return err
+	}
+	if !hasAll {
+		s.log.Warn("the slot has the only copy of some events; rows that the publication has left out go before them, even if they are newer",
+			"slot", s.slotName(), "cause", drifted)
+		return nil
+	}
+
+	s.log.Info("the slot may have missed rows, so its rows are published from their tables", "slot", s.slotName(), "cause", drifted)
+	if err := lock.Check(ctx); err != nil {
+		return err
+	}
+	if err := slot.Advance(ctx, found.sql, s.slotName(), upto); err != nil {
+		return err
+	}
+	found.server.Slot.Confirmed = upto
+	return snapshot.ReadSlot(ctx, s.source, found.sql, found.keptSlot())
 }
 
 func (s *Starter) snapshotBesideSlot(ctx context.Context, found *findings) (*oldrows.Snapshot, error) {
-	return oldrows.BesideSlot(ctx, s.source, found.sql, oldrows.Slot{Confirmed: found.server.Slot.Confirmed, Covered: found.checkpoint.Position})
+	return oldrows.BesideSlot(ctx, s.source, found.sql, found.keptSlot())
+}
+
+func (f *findings) keptSlot() oldrows.Slot {
+	return oldrows.Slot{Confirmed: f.server.Slot.Confirmed, Covered: f.checkpoint.Position}
 }
 
 // prepareExistingSlot checks the publications of an existing slot. If the slot has sent rows, they are also compared with
