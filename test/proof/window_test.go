@@ -29,7 +29,7 @@ func TestRecoverSaysThatItWaitsForTheDuplicateWindow(t *testing.T) {
 
 		// The recovery can end only after it has said why it waits, twice with nothing else in between.
 		endWait := sync.OnceFunc(func() { setWindow(100 * time.Millisecond) })
-		deadline := testkit.NewDeadline(timeout)
+		giveUp := time.AfterFunc(testkit.Patience(timeout), endWait)
 		said := 0
 		s.recover(flags{progress: func(p missing.Progress) {
 			if said++; !says.MatchString(p.Doing) {
@@ -37,10 +37,11 @@ func TestRecoverSaysThatItWaitsForTheDuplicateWindow(t *testing.T) {
 			}
 			if said == 2 {
 				endWait()
-			} else if deadline.Passed(1) {
-				t.Fatalf("the progress is %q", p.Doing)
 			}
 		}})
+		if !giveUp.Stop() {
+			t.Error("the recovery has not said why it waits")
+		}
 		s.wantStored("purged")
 	})
 }

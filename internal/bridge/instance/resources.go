@@ -55,6 +55,8 @@ type Resources struct {
 	Copying atomic.Bool
 	// Adding names the added outboxes whose older rows the session is copying. It may be nil.
 	Adding atomic.Pointer[[]string]
+	// DuplicateWait is nil unless rows of the session wait for a stream's duplicate window.
+	DuplicateWait atomic.Pointer[DuplicateWait]
 	// OwesComparison is true while a gap is open because a replay has not compared the older rows.
 	OwesComparison atomic.Bool
 	// Tally counts the stored rows for verification.

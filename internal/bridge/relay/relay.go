@@ -106,7 +106,7 @@ func Replay(ctx context.Context, src *source.Source, o *oldrows.ReplayOptions, l
 	}
 	r.SetReplay(o)
 	r.withSlot.Lock = lock
-	return r.runUnlessStopped(ctx)
+	return r.runUnlessStopped(ctx, o)
 }
 
 // attempt starts one session, and returns why it has ended.

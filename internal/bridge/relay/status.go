@@ -2,9 +2,12 @@ package relay
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/standstill"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/oldrows"
+	"github.com/tidegate-cdc/tidegate/internal/compare/missing"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
 	"github.com/tidegate-cdc/tidegate/internal/retry"
 	"github.com/tidegate-cdc/tidegate/internal/slotmonitor"
@@ -22,7 +25,17 @@ func (r *Relay) Status() slotmonitor.Bridge {
 }
 
 // runUnlessStopped is RunSessions for a command that waits for its end. It returns an error if the sessions cannot go on without an operator.
-func (r *Relay) runUnlessStopped(ctx context.Context) error {
+// It adds a wait for the duplicate window to the progress of o.
+func (r *Relay) runUnlessStopped(ctx context.Context, o *oldrows.ReplayOptions) error {
+	var showing sync.Mutex
+	show := o.Progress
+	if show != nil {
+		o.Progress = func(p missing.Progress) {
+			showing.Lock()
+			defer showing.Unlock()
+			show(p)
+		}
+	}
 	watch := standstill.Watch{
 		Log: r.Resources.Log, Grace: r.Resources.Config.HTTP.ReadyGrace,
 		Bridges: func(context.Context) []slotmonitor.Bridge { return []slotmonitor.Bridge{r.Status()} },
@@ -34,7 +47,11 @@ func (r *Relay) runUnlessStopped(ctx context.Context) error {
 	endWatch := retry.InBackground(ctx, func(ctx context.Context) {
 		defer cancel()
 		for stopped == nil && retry.Sleep(ctx, standstill.AskEvery) == nil {
-			stopped = watch.Check(ctx, standstill.Look{At: time.Now()})
+			wait := r.Resources.DuplicateWait.Load().Describe()
+			if wait != "" && show != nil {
+				o.Progress(missing.Progress{Doing: wait})
+			}
+			stopped = watch.Check(ctx, standstill.Look{At: time.Now(), Explained: wait != ""})
 		}
 	})
 	err := r.RunSessions(ctx)

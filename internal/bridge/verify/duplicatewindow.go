@@ -2,9 +2,9 @@ package verify
 
 import (
 	"context"
-	"fmt"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
@@ -34,12 +34,12 @@ func (p *publisher) showDuplicateWindow(ctx context.Context, requested time.Time
 		return false
 	}
 
-	left := time.Until(removedUpTo(state, requested).Add(stream.DuplicateWindow)).Round(time.Second)
-	if left <= 0 {
-		return false
+	wait := instance.DuplicateWait{Stream: o.StreamName, Until: removedUpTo(state, requested).Add(stream.DuplicateWindow)}
+	line := wait.Describe()
+	if line != "" {
+		p.show(line)
 	}
-	p.show(fmt.Sprintf("waiting up to %v for the duplicate window: stream %s may still know the ids of lost messages", left, o.StreamName))
-	return true
+	return line != ""
 }
 
 // removedUpTo returns the latest time at which a message may have been stored that a stream had removed before a request. It is zero if the

@@ -86,7 +86,7 @@ func (s *Snapshot) ReadSlot(ctx context.Context, src *source.Source, sql *pgx.Co
 		return err
 	}
 
-	src.Log.Info("reading the slot ahead, to tell its rows from older ones", "slot", src.Slot.Slot, "from", kept.Confirmed.String(), "to", s.upto.String())
+	src.Log.Info("reading the slot ahead, to tell its rows from older ones", "from", kept.Confirmed.String(), "to", s.upto.String())
 	from := src.Slot
 	from.From = kept.Covered.Commit
 	confirmed, err := slot.Peek(ctx, from, sql, s.upto, func(row slot.Insert) error {

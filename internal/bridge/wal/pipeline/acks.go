@@ -9,6 +9,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/ordered"
 	"github.com/tidegate-cdc/tidegate/internal/retry"
@@ -171,6 +172,7 @@ func (s *Session) sendLater(r *ordered.Row) {
 	now := time.Now()
 	if s.duplicateSince.IsZero() {
 		s.duplicateSince = now
+		s.Resources.DuplicateWait.Store(&instance.DuplicateWait{Stream: r.Stream.Name, Until: now.Add(r.Stream.DuplicateWindow)})
 		s.Log.Warn("republishing lost messages after the duplicate window",
 			"stream", r.Stream.Name, "window", r.Stream.DuplicateWindow)
 	}

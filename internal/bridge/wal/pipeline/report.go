@@ -40,6 +40,7 @@ func (s *Session) report(now time.Time) {
 		h.Report(health.ProblemPublish, "republishing lost messages after the stream's duplicate window")
 	default:
 		s.duplicateSince = time.Time{}
+		s.Resources.DuplicateWait.Store(nil)
 		h.Clear(health.ProblemPublish)
 	}
 
