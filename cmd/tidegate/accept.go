@@ -148,7 +148,7 @@ func afterAcceptance(a *accept.Acceptance) string {
 	case a.KeepsNoRows && a.Gap() != "":
 		return "tidegate recover --yes closes the gap; then start the bridge"
 	case a.IsTakeover():
-		return "tidegate run, unless the bridge is running"
+		return "tidegate run"
 	case a.KeepsNoRows:
 		return "start the bridge"
 	}
