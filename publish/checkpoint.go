@@ -42,6 +42,8 @@ type Checkpoint struct {
 	// IntactAt is set during a replay that follows a loss in NATS, and not that of the slot. It is the slot's confirmed LSN when the
 	// loss was accepted. A slot that is beyond it was created or advanced since.
 	IntactAt decoder.LSN
+	// Dismisses means that the recovery which has set IntactAt leaves out the rows in doubt. A bridge that continues it does so too.
+	Dismisses bool
 	// Adding names the added outboxes whose older rows are being copied, before any row of the slot. Phase is empty meanwhile.
 	Adding []string
 	// InitialFrom holds the mark of each stream when the first start, or the copy for Adding, began. Rows of an interrupted copy are stored after it.
@@ -178,6 +180,7 @@ type checkpointEntry struct {
 	Subjects     map[string][]string    `json:"subjects,omitempty"`
 	Phase        string                 `json:"phase,omitempty"`
 	IntactAt     uint64                 `json:"intact_at,omitempty"`
+	Dismisses    bool                   `json:"dismisses,omitempty"`
 	Adding       []string               `json:"adding,omitempty"`
 	InitialFrom  map[string]Mark        `json:"initial_from,omitempty"`
 	Fingerprints map[string]Fingerprint `json:"fingerprints,omitempty"`
@@ -210,6 +213,7 @@ func (cp *Checkpoint) encode(writer string) ([]byte, error) {
 		Subjects:     cp.Subjects,
 		Phase:        cp.Phase,
 		IntactAt:     uint64(cp.IntactAt),
+		Dismisses:    cp.Dismisses,
 		Adding:       cp.Adding,
 		InitialFrom:  cp.InitialFrom,
 		Fingerprints: cp.Fingerprints,
@@ -262,6 +266,7 @@ func decodeCheckpoint(data []byte) (cp *Checkpoint, writer string, err error) {
 		Subjects:     e.Subjects,
 		Phase:        e.Phase,
 		IntactAt:     decoder.LSN(e.IntactAt),
+		Dismisses:    e.Dismisses,
 		Adding:       e.Adding,
 		InitialFrom:  e.InitialFrom,
 		Fingerprints: e.Fingerprints,

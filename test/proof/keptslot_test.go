@@ -61,16 +61,16 @@ func TestLostRowsGoBeforeThoseOfTheSlot(t *testing.T) {
 }
 
 // interruptRecovery ends a recovery after it has accepted the loss, and before it has published a row.
-func (s *scene) interruptRecovery() {
+func (s *scene) interruptRecovery(f flags) {
 	s.Helper()
 	ctx, interrupt := context.WithCancel(s.Context())
 	defer interrupt()
-	r := s.plan(flags{progress: func(p missing.Progress) {
+	f.progress = func(p missing.Progress) {
 		if strings.Contains(p.Doing, "keep slot") {
 			interrupt()
 		}
-	}})
-	if done, _ := r.Apply(ctx); done.Done {
+	}
+	if done, _ := s.plan(f).Apply(ctx); done.Done {
 		s.Fatal("the recovery was not interrupted")
 	}
 	s.awaitFreeSlot()
@@ -80,7 +80,7 @@ func TestNoBridgeOvertakesAnInterruptedRecovery(t *testing.T) {
 	t.Parallel()
 	s := sceneAfterRestore(t)
 	s.writeAndDelete("deleted")
-	s.interruptRecovery()
+	s.interruptRecovery(flags{})
 
 	bridge := inprocess.Start(t, s.config())
 	bridge.Eventually(t, timeout, bridge.StandsBy, "the bridge stands by")
@@ -104,7 +104,7 @@ func TestARecoveryLosesNoRowThatASetBackSlotSendsAgain(t *testing.T) {
 	s.runBridge()
 	s.wantStored("first last1 last2")
 	s.deleteStream()
-	s.interruptRecovery()
+	s.interruptRecovery(flags{})
 	s.exec("SELECT pg_drop_replication_slot('tidegate')")
 	s.exec("SELECT pg_copy_logical_replication_slot('earlier', 'tidegate')")
 	s.exec(insertSQL("newer", young))
@@ -150,14 +150,38 @@ func TestOnLostContinuesTheRecoveryOfAWorkQueue(t *testing.T) {
 	s.runBridge()
 	s.wantStored("lost")
 	s.deleteStream(workQueue)
-	s.interruptRecovery()
+	s.interruptRecovery(flags{})
 	s.exec(insertSQL("newer", young))
 
 	s.snapshot += ", on_lost: replay"
 	s.runBridge()
+	s.wantStored("lost newer")
 	s.recover(flags{})
-	s.wantStoredInAnyOrder("lost newer")
 	s.wantGap(false)
+}
+
+func TestOnLostKeepsTheChoiceAboutRowsInDoubt(t *testing.T) {
+	testkit.Heavy(t)
+	t.Parallel()
+	for dismiss, want := range map[bool]string{false: "expired lost newer", true: "lost newer"} {
+		t.Run(want, func(t *testing.T) {
+			t.Parallel()
+			s := newScene(t, withSlot, plainTable+insertSQL("expired", old))
+			s.runBridge()
+			s.wantStored("expired")
+			s.expire()
+			s.exec(insertSQL("lost", young))
+			s.runBridge()
+			s.wantStored("lost")
+			s.deleteStream()
+			s.interruptRecovery(flags{dismiss: dismiss})
+			s.exec(insertSQL("newer", young))
+
+			s.snapshot += ", on_lost: replay"
+			s.runBridge()
+			s.wantStored(want)
+		})
+	}
 }
 
 // Without a checkpoint, no transaction id shows which rows are recent. A lost slot would put those of the last day in doubt.

@@ -160,6 +160,7 @@ func (p *Plan) keep(cp *publish.Checkpoint) {
 	n.Subjects = cp.Subjects
 	n.Phase = cp.Phase
 	n.IntactAt = cp.IntactAt
+	n.Dismisses = cp.Dismisses
 	n.Overlaps = cp.Overlaps
 	n.InitialFrom = maps.Clone(cp.InitialFrom)
 	n.ForeignUpTo = maps.Clone(cp.ForeignUpTo)

@@ -36,12 +36,13 @@ func (a *Acceptance) Apply(ctx context.Context) error {
 
 // ApplyToRestore is Apply for a recovery. The gap also covers what the streams have lost. lock comes from Lock.
 //
-// With lostRowsGoFirst, the checkpoint begins a replay on the present slot. So no bridge overtakes the lost rows, even if the recovery is
+// If the plan's lost rows go first, the checkpoint begins a replay on the present slot. So no bridge overtakes the lost rows, even if the recovery is
 // interrupted.
-func (a *Acceptance) ApplyToRestore(ctx context.Context, lock *slotlock.Lock, lostRowsGoFirst bool) error {
-	if lostRowsGoFirst {
+func (a *Acceptance) ApplyToRestore(ctx context.Context, lock *slotlock.Lock, planned *incident.State) error {
+	if planned.LostRowsGoFirst() {
 		a.Next.Phase = pipeline.PhaseReplay
 		a.Next.IntactAt = a.Plan.BeginAtSlot()
+		a.Next.Dismisses = planned.Dismiss
 	}
 	if err := a.apply(ctx, lock, a.whole); err != nil {
 		return errorpolicy.ToExit(err)

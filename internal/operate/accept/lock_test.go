@@ -69,7 +69,7 @@ func TestAPlanActsOnlyOnTheSlotAndTheCheckpointThatItHasRead(t *testing.T) {
 	kv, err := s.JS.KeyValue(t.Context(), publish.Bucket)
 	must(err)
 	must(kv.Delete(t.Context(), "app"))
-	if err := a.ApplyToRestore(t.Context(), lock, false); !accept.IsOvertaken(err) {
+	if err := a.ApplyToRestore(t.Context(), lock, &a.State); !accept.IsOvertaken(err) {
 		t.Errorf("a checkpoint that was deleted under the lock: %v", err)
 	}
 	lock.Release()

@@ -70,7 +70,7 @@ func (r *Recovery) carryOut(ctx context.Context, done *Result) (again bool, err 
 		case incident.FixPublication:
 			again, err = r.fixPublication(ctx, step.SQL)
 		case incident.Accept:
-			err = r.accepted.ApplyToRestore(ctx, r.lock, r.State.LostRowsGoFirst())
+			err = r.accepted.ApplyToRestore(ctx, r.lock, &r.State)
 		case incident.CreateStream:
 			err = r.accepted.CreateStreams(ctx, r.lock)
 		case incident.DropSlot:

@@ -6,13 +6,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/ordered"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
 // A row that was read from its table has no position that could make its new id its own.
 func TestRowWithoutAPositionIsNotRenamed(t *testing.T) {
-	s := &Session{Log: slog.New(slog.DiscardHandler)}
+	s := &Session{Log: slog.New(slog.DiscardHandler), Resources: &instance.Resources{}}
 	delayed := 0
 	s.Spawn = func(func(context.Context)) { delayed++ }
 	r := &ordered.Row{Row: publish.Row{Stream: &publish.Stream{Name: "S"}}}

@@ -189,6 +189,7 @@ func (s *Session) progress(now time.Time) pendingCheckpoint {
 	if s.copied() {
 		point.Phase = ""
 		point.IntactAt = 0
+		point.Dismisses = false
 		point.Adding = nil
 	}
 

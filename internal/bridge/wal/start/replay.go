@@ -37,13 +37,13 @@ func (s *Starter) MayReplaceSlot() bool {
 func (s *Starter) replayOnly() bool { return s.Replay != nil && !s.Replay.Follow }
 
 // replayOptions returns s.Replay. A replay because of slot.on_lost uses the defaults. If it continues a recovery from a loss in NATS, it
-// leaves out the rows in doubt, because it does not know the operator's choice. The gap then stays open for tidegate recover.
+// selects the rows as that does, and leaves the gap open for the comparison of tidegate recover.
 func (s *Starter) replayOptions(cp *publish.Checkpoint) *oldrows.ReplayOptions {
 	switch {
 	case s.Replay != nil:
 		return s.Replay
 	case cp.HasIntactSlot():
-		return &oldrows.ReplayOptions{Window: missing.Window{Recovery: true}, Unordered: true}
+		return &oldrows.ReplayOptions{Window: missing.Window{Recovery: true, Doubtful: !cp.Dismisses}, Unordered: true}
 	}
 	return &oldrows.ReplayOptions{}
 }
