@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
@@ -35,7 +34,7 @@ type Capture struct {
 type Captured struct {
 	Table     string `json:"table"`     // schema.table
 	Outbox    string `json:"outbox"`    // schema.table; "" if the triggers were removed
-	Changed   bool   `json:"changed"`   // false: there was nothing to remove
+	Changed   bool   `json:"changed"`   // false: there was nothing to remove, or no partition without triggers
 	Published int64  `json:"published"` // changes that waited in tidegate.uncaptured, and whose events are in the outbox now
 	Waiting   int64  `json:"waiting"`   // changes that wait there still
 	Warning   string `json:"warning,omitempty"`
@@ -69,6 +68,9 @@ func (c Capture) Create(ctx context.Context, conn string) (*Captured, error) {
 		if err := refuseClosedSchema(ctx, db, t.owner); err != nil {
 			return err
 		}
+		if err := s.checkMayWrite(ctx, db); err != nil {
+			return err
+		}
 
 		r = &Captured{Table: t.name, Outbox: s.outbox.name, Changed: true, Warning: strings.Join(s.warnings, "; ")}
 		return pgx.BeginFunc(ctx, db, func(tx pgx.Tx) error {
@@ -76,13 +78,7 @@ func (c Capture) Create(ctx context.Context, conn string) (*Captured, error) {
 				return fmt.Errorf("capture %s: %w", t.name, err)
 			}
 
-			_, err := tx.Exec(ctx, s.check(), pgx.QueryExecModeSimpleProtocol)
-			var pg *pgconn.PgError
-			if errors.As(err, &pg) && pg.Code == "42501" {
-				return refuse(fmt.Sprintf("GRANT INSERT ON %s TO %s", s.outbox.ident(), pgquote.Ident(t.owner)),
-					"the triggers run as %s, the owner of %s: %s", t.owner, t.name, pg.Message)
-			}
-			if err != nil {
+			if _, err := tx.Exec(ctx, s.check(), pgx.QueryExecModeSimpleProtocol); err != nil {
 				return fmt.Errorf("capture %s: %w", t.name, err)
 			}
 

@@ -55,6 +55,9 @@ func (s *captureScript) checkOthers(ctx context.Context, db *pgx.Conn) error {
 		s.warnings = append(s.warnings, reason+": "+hint)
 	}
 
+	if s.table.forcesRows {
+		s.warnings = append(s.warnings, "a TRUNCATE of "+name+" has no events, because forced row security hides its rows: use DELETE")
+	}
 	if w := s.table.warning(); w != "" {
 		s.warnings = append(s.warnings, w)
 	}

@@ -51,16 +51,44 @@ func (s *captureScript) createRetry() string {
 		"ALTER FUNCTION " + function + " OWNER TO " + pgquote.Ident(s.table.owner) + ";\n"
 }
 
-// corrections returns an expression for the statement that compares what a trigger has told with the table, and adds each difference to the
-// waiting changes. The test of xmin leaves out rows that only the snapshot of a REPEATABLE READ transaction still has.
-func (s *captureScript) corrections() string {
-	var keys, read, match, fields []string
+// keysOfTold returns the names of the key's columns in a changed row told, the SQL that reads them from a row r under these names, and the
+// conditions that r has the key of told.
+func (s *captureScript) keysOfTold() (keys, read, match []string) {
 	for i, name := range s.table.key() {
 		key := fmt.Sprint("k", i)
 		keys, read = append(keys, key), append(read, direct(name)+" AS "+key)
 		match = append(match, direct(name)+" "+s.table.column(name).Equals+" told."+key)
 	}
+	return keys, read, match
+}
 
+// lookForDifferences returns the statement that sets the variable differs to false if corrections would find nothing. It has no join, because
+// a plan for one row is later used for many.
+func (s *captureScript) lookForDifferences() string {
+	_, read, match := s.keysOfTold()
+	keys := "SELECT " + strings.Join(read, ", ")
+	inTable := " FROM " + s.table.ident() + " AS r WHERE " + strings.Join(match, " AND ") + " AND age(r.xmin) <= 0 LIMIT 1)"
+	changed := "EXISTS (SELECT FROM (" + keys + ", coalesce(r.*) AS whole FROM new_rows AS r) AS told WHERE (SELECT coalesce(r.*) *= told.whole" + inTable + " IS NOT TRUE)"
+	remains := func(except string) string {
+		return "EXISTS (SELECT FROM (" + keys + " FROM old_rows AS r" + except + ") AS told WHERE (SELECT true" + inTable + ")"
+	}
+	return strings.Join([]string{
+		"IF TG_OP = 'INSERT' THEN",
+		"    differs := " + changed + ";",
+		"ELSIF TG_OP = 'UPDATE' THEN",
+		"    differs := " + changed,
+		"        OR " + remains(" EXCEPT "+keys+" FROM new_rows AS r") + ";",
+		"ELSE",
+		"    differs := " + remains("") + ";",
+		"END IF;",
+	}, "\n                ")
+}
+
+// corrections returns an expression for the statement that compares what a trigger has told with the table, and adds each difference to the
+// waiting changes. The test of xmin leaves out rows that only the snapshot of a REPEATABLE READ transaction still has.
+func (s *captureScript) corrections() string {
+	keys, read, match := s.keysOfTold()
+	var fields []string
 	_, columns := s.waitingEvents()
 	for _, name := range columns {
 		fields = append(fields, pgquote.Literal(name), direct(name)+"::text")

@@ -4,9 +4,11 @@ import (
 	_ "embed" // for capture.sql
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/internal/pg/anonymous"
+	"github.com/tidegate-cdc/tidegate/internal/pg/capture"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 )
 
@@ -24,6 +26,9 @@ var captureSettings = []string{
 	"search_path = pg_catalog, pg_temp", "row_security = off", // a policy must not hide truncated rows
 	"TimeZone = 'UTC'", "DateStyle = 'ISO'", "IntervalStyle = 'postgres'", "extra_float_digits = 1", "bytea_output = 'hex'", "lc_monetary = 'C'",
 }
+
+// planSettings keep a plan that was made for a small table from reading all of it once it has grown.
+const planSettings = " SET enable_seqscan = off SET jit = off"
 
 // captureScript writes the SQL that captures the changes of one table.
 //
@@ -215,15 +220,24 @@ func direct(name string) string { return "r." + pgquote.Ident(name) }
 // function: their events are then written, or wait in a table. It needs a transaction. For an insert or a delete, one transition table stands on
 // both sides, and the join on false makes the absent side NULL.
 func (s *captureScript) create() string {
-	// A TRUNCATE also fires the triggers of partitions that have them, and those of tables that inherit.
-	truncated := "'ONLY ' || TG_RELID::regclass"
+	// A TRUNCATE also fires the triggers of partitions that have them, and those of tables that inherit. The result is NULL if there is
+	// no row to read, which row security then cannot hide.
+	truncated := "CASE WHEN pg_relation_size(TG_RELID) > 0 THEN 'ONLY ' || TG_RELID::regclass END"
 	if s.table.kind == "p" {
-		truncated = "format('(SELECT * FROM %s WHERE tableoid <> ALL (ARRAY(SELECT tgrelid FROM pg_trigger WHERE tgname = %L AND tgrelid <> %s)))',\n" +
-			"                             TG_RELID::regclass, TG_NAME, TG_RELID)"
+		truncated = `(
+            SELECT format('(SELECT * FROM %s WHERE tableoid = ANY (%L))', TG_RELID::regclass, array_agg(relid::oid)) FROM pg_partition_tree(TG_RELID)
+             WHERE isleaf AND pg_relation_size(relid) > 0 AND relid NOT IN (
+                SELECT below.relid FROM pg_partition_tree(TG_RELID) AS part JOIN pg_trigger ON tgrelid = part.relid, pg_partition_tree(part.relid) AS below
+                 WHERE part.level > 0 AND tgname = TG_NAME AND tgenabled IN ('O', 'A'))
+            HAVING count(*) > 0)`
 	}
 	body := strings.NewReplacer(
 		"{truncated_rows}", truncated,
+		"{revision}", strconv.Itoa(capture.Revision),
+		"{truncating}", capture.Truncating,
+		"{table}", pgquote.Literal(s.table.ident()),
 		"{function}", s.table.functionName(),
+		"{look_for_differences}", s.lookForDifferences(),
 		"{corrections}", s.corrections(),
 		"{inserted}", s.events(source{"", "TG_RELID", "new_rows", "new_rows", created}, direct),
 		"{updated}", s.events(source{"", "TG_RELID", "old_rows", "new_rows", updated}, direct),
@@ -234,22 +248,27 @@ func (s *captureScript) create() string {
 	return s.missing +
 		"LOCK TABLE " + s.table.ident() + " IN SHARE ROW EXCLUSIVE MODE;\n" +
 		"CREATE OR REPLACE FUNCTION " + function + "() RETURNS trigger\n" +
-		"LANGUAGE plpgsql SECURITY DEFINER SET " + strings.Join(captureSettings, " SET ") + " AS " + pgquote.Dollar("capture", body) + ";\n" +
+		"LANGUAGE plpgsql SECURITY DEFINER SET " + strings.Join(captureSettings, " SET ") + planSettings + " AS " + pgquote.Dollar("capture", body) + ";\n" +
 		"REVOKE ALL ON FUNCTION " + function + "() FROM PUBLIC;\n" + anonymous.RevokeFunction(function+"()") +
 		"ALTER FUNCTION " + function + "() OWNER TO " + pgquote.Ident(s.table.owner) + "; -- with whose privileges it runs\n" +
 		"COMMENT ON FUNCTION " + function + "() IS " + pgquote.Literal(s.table.name) + "; -- for tidegate doctor, if the table is dropped\n" +
 		s.createRetry() + s.table.createTriggers(function)
 }
 
-// createTriggers returns the SQL for the triggers that the table does not have, or has disabled.
+var captureTriggers = []struct{ name, when, rows string }{
+	{"tidegate_capture_insert", "AFTER INSERT", "REFERENCING NEW TABLE AS new_rows "},
+	{"tidegate_capture_update", "AFTER UPDATE", "REFERENCING OLD TABLE AS old_rows NEW TABLE AS new_rows "},
+	{"tidegate_capture_delete", "AFTER DELETE", "REFERENCING OLD TABLE AS old_rows "},
+	{"tidegate_capture_truncate", "BEFORE TRUNCATE", ""},
+}
+
+// createTriggers returns the SQL for the triggers that the table and its partitions do not have, or have disabled.
 func (t *table) createTriggers(function string) string {
 	var b strings.Builder
-	for _, trigger := range []struct{ name, when, rows string }{
-		{"tidegate_capture_insert", "AFTER INSERT", "REFERENCING NEW TABLE AS new_rows "},
-		{"tidegate_capture_update", "AFTER UPDATE", "REFERENCING OLD TABLE AS old_rows NEW TABLE AS new_rows "},
-		{"tidegate_capture_delete", "AFTER DELETE", "REFERENCING OLD TABLE AS old_rows "},
-		{"tidegate_capture_truncate", "BEFORE TRUNCATE", ""},
-	} {
+	for _, trigger := range captureTriggers {
+		if slices.Contains(t.leftOver, trigger.name) {
+			fmt.Fprintf(&b, "DROP TRIGGER %s ON %s;\n", trigger.name, t.ident())
+		}
 		if slices.Contains(t.disabled, trigger.name) {
 			fmt.Fprintf(&b, "ALTER TABLE %s ENABLE TRIGGER %s;\n", t.ident(), trigger.name)
 		}
@@ -257,6 +276,9 @@ func (t *table) createTriggers(function string) string {
 			fmt.Fprintf(&b, "CREATE TRIGGER %s %s ON %s\n    %sFOR EACH STATEMENT EXECUTE FUNCTION %s();\n",
 				trigger.name, trigger.when, t.ident(), trigger.rows, function)
 		}
+	}
+	if t.kind == "p" {
+		b.WriteString(t.partitionTriggers())
 	}
 	return b.String()
 }
@@ -268,8 +290,10 @@ func (t *table) removeSQL() string {
 }
 
 // check returns a statement that fails if the table's values do not fit into the outbox, or if the table's owner may not write it.
+// It does not read the table, which row security may forbid.
 func (s *captureScript) check() string {
-	from := source{strings.NewReplacer("$1", "''", "$2", "''", "$3", "''", "$4", "''").Replace(variables), "0::oid", s.table.ident(), s.table.ident(), removed}
+	rows := "(SELECT * FROM unnest(NULL::" + s.table.ident() + "[]))"
+	from := source{strings.NewReplacer("$1", "''", "$2", "''", "$3", "''", "$4", "''").Replace(variables), "0::oid", rows, rows, removed}
 	return "SET LOCAL ROLE " + pgquote.Ident(s.table.owner) + "; EXPLAIN " + s.events(from, direct) + "; SET LOCAL role TO DEFAULT"
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/internal/pg/capture"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
 )
@@ -25,6 +26,8 @@ type table struct {
 	columns     []*tableColumn
 	triggers    []string // the existing capture triggers
 	disabled    []string // those of them that do not fire
+	leftOver    []string // capture triggers that it has from its time as a partition
+	forcesRows  bool     // row security applies to its owner
 	hasFunction bool     // also if its triggers were dropped
 	afterRow    []string // triggers that run after each row, and so before the capture triggers
 	function    string   // the function that they call, or a free name for it; in the schema tidegate
@@ -106,11 +109,14 @@ func (t *table) capturable() error {
 // A name without a schema is looked up in the search_path. The function of the triggers is named after the table. If that name is taken,
 // as by a table that was renamed, the table's OID is added. The function that a dropped table of this name has left is used again.
 // tgtype & 67 = 1 selects AFTER ROW triggers: the bit for ROW (1) is set, and those for BEFORE (2) and INSTEAD (64) are not.
-const tableQuery = `
+var tableQuery = `
 SELECT c.oid, n.nspname || '.' || c.relname, n.nspname, c.relname, pg_get_userbyid(c.relowner), c.relkind::text,
        coalesce((SELECT pn.nspname || '.' || p.relname FROM pg_inherits JOIN pg_class p ON p.oid = inhparent
                    JOIN pg_namespace pn ON pn.oid = p.relnamespace WHERE inhrelid = c.oid AND c.relispartition), ''),
-       coalesce(t.names, '{}'), coalesce(t.disabled, '{}'), coalesce(t.function, ended.function) IS NOT NULL,
+       coalesce(t.names, '{}'), coalesce(t.disabled, '{}'),
+       array(SELECT tgname::text FROM pg_trigger WHERE tgrelid = c.oid AND tgname LIKE 'tidegate\_capture\_%' AND tgnargs > 0),
+       ` + pgcatalog.HidesRows("c", "c.relowner") + `,
+       coalesce(t.function, ended.function) IS NOT NULL,
        array(SELECT tgname::text FROM pg_trigger WHERE tgrelid = c.oid AND tgtype & 67 = 1 AND tgconstraint = 0 AND NOT tgisinternal ORDER BY tgname),
        coalesce(t.function, ended.function, CASE WHEN octet_length(own.name) < 64 AND to_regprocedure(format('tidegate.%I()', own.name)) IS NULL THEN own.name
                                  ELSE 'capture ' || c.oid END)
@@ -123,7 +129,7 @@ SELECT c.oid, n.nspname || '.' || c.relname, n.nspname, c.relname, pg_get_userby
                    AND NOT EXISTS (SELECT FROM pg_trigger WHERE tgfoid = p.oid)) AS ended,
        LATERAL (SELECT array_agg(tgname::text) AS names, array_agg(tgname::text) FILTER (WHERE tgenabled IN ('D', 'R')) AS disabled, min(p.proname) AS function
                   FROM pg_trigger JOIN pg_proc p ON p.oid = tgfoid
-                 WHERE tgrelid = c.oid AND tgname LIKE 'tidegate\_capture\_%') AS t
+                 WHERE tgrelid = c.oid AND tgname LIKE 'tidegate\_capture\_%' AND tgnargs = 0) AS t
  WHERE c.relkind IN ('r', 'p', 'v', 'm', 'f') AND (n.nspname || '.' || c.relname = $1 OR c.relname = $1 AND pg_table_is_visible(c.oid))
  ORDER BY c.relname = $1 LIMIT 1`
 
@@ -147,7 +153,7 @@ SELECT a.attname, coalesce(array_position((i.indkey::int2[])[0:i.indnkeyatts - 1
 func readTable(ctx context.Context, db *pgx.Conn, name string) (*table, error) {
 	var t table
 	err := db.QueryRow(ctx, tableQuery, name).
-		Scan(&t.oid, &t.name, &t.schema, &t.relation, &t.owner, &t.kind, &t.partition, &t.triggers, &t.disabled, &t.hasFunction, &t.afterRow, &t.function)
+		Scan(&t.oid, &t.name, &t.schema, &t.relation, &t.owner, &t.kind, &t.partition, &t.triggers, &t.disabled, &t.leftOver, &t.forcesRows, &t.hasFunction, &t.afterRow, &t.function)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return nil, refuse("write it as schema.table, without quotes", "there is no table %s in this database", name)
 	}

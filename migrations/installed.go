@@ -20,11 +20,12 @@ const (
 	uncapturedVersion    = 7
 	previousPlaceVersion = 8
 	degreesVersion       = 9
+	emitHeadersVersion   = 10
 )
 
 // onlyDefinesFunction reports whether the migration only defines a function. The catalog shows whether it is applied.
 func (m Migration) onlyDefinesFunction() bool {
-	return m.Version == previousPlaceVersion || m.Version == degreesVersion
+	return m.Version == previousPlaceVersion || m.Version == degreesVersion || m.Version == emitHeadersVersion
 }
 
 // recordSQL returns the statement that records the migration, or "" if it only defines a function.
@@ -41,6 +42,10 @@ func hasFunction(name string) string {
 
 // outdatedPlace is the SQL condition that tidegate.place is missing, or has to be replaced as a whole.
 var outdatedPlace = "(NOT " + hasFunction("place") + "\n    OR " + capture.UnprojectedPlace + "\n    OR " + capture.IndirectPlace + ")"
+
+// outdatedEmit is the SQL condition that tidegate.emit does not measure its headers as JSON.
+const outdatedEmit = `EXISTS (SELECT FROM pg_proc WHERE pronamespace = to_regnamespace('tidegate') AND proname = 'emit'
+    AND strpos(prosrc, 'ELSIF size + octet_length(payload::text)') > 0 AND strpos(prosrc, 'bytes as JSON') = 0)`
 
 // ownOutbox is the SQL condition that public.outbox has the columns of the migration.
 const ownOutbox = `ARRAY(SELECT attname || ' ' || atttypid::regtype FROM pg_attribute WHERE attrelid = to_regclass('public.outbox')) @>
@@ -70,6 +75,8 @@ func (m Migration) installedSQL() string {
 		return hasFunction("previous_place")
 	case degreesVersion:
 		return "NOT " + outdatedPlace + "\n    AND NOT " + capture.CrashingPlace
+	case emitHeadersVersion:
+		return hasFunction("emit") + " AND NOT " + outdatedEmit
 	}
 	return "false"
 }
@@ -87,14 +94,16 @@ func (m Migration) undoneSQL(needsFeatures bool) string {
 		return noFeatureOutbox + " AND (" + noOutbox + " OR to_regclass('public.features_geom_idx') IS NOT NULL)"
 	case m.Version == emitVersion: // it drops its function if the outbox does not fit
 		return "NOT " + hasFunction("emit") + " AND (" + noOutbox + " OR " + ownOutbox + " OR " + format1Tables[outboxVersion].exists() + ")"
+	case m.Version == emitHeadersVersion:
+		return outdatedEmit + " OR " + Migration{Version: emitVersion}.undoneSQL(needsFeatures)
 	}
 	return "NOT (" + m.installedSQL() + ")"
 }
 
 // leftOutSQL returns the SQL condition that a migration which has run did not create its object.
 func (m Migration) leftOutSQL() string {
-	if m.Version == emitVersion {
-		return "NOT " + hasFunction("emit")
+	if m.Version == emitVersion || m.Version == emitHeadersVersion {
+		return "NOT (" + m.installedSQL() + ")"
 	}
 	return "false"
 }

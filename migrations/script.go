@@ -81,7 +81,11 @@ func PlainScript() (string, error) {
 		return "", err
 	}
 	emit, err := Migration{Version: emitVersion, Name: "emit"}.sql()
-	return "-- +goose Up\n-- +goose StatementBegin\n" + table + "\n" + createSchema + "\n" + emit + "-- +goose StatementEnd\n", err
+	if err != nil {
+		return "", err
+	}
+	headers, err := Migration{Version: emitHeadersVersion, Name: "emit_headers"}.sql()
+	return "-- +goose Up\n-- +goose StatementBegin\n" + table + "\n" + createSchema + "\n" + emit + headers + "-- +goose StatementEnd\n", err
 }
 
 var (
@@ -100,6 +104,8 @@ func (m Migration) sql() (string, error) {
 		return "", fmt.Errorf("read migration %s: %w", m.Name, err)
 	}
 	switch m.Version {
+	case emitHeadersVersion: // it creates nothing
+		return gooseMark.ReplaceAllString(string(text), ""), nil
 	case previousPlaceVersion:
 		text = append(text, placePrivilegesSQL+flattenSQL(capture.DumpsNested+" AND proname = 'previous_place'")...)
 	case degreesVersion: // the file has the definition of 0.4.0, whose results are the same

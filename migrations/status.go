@@ -63,7 +63,9 @@ func List(ctx context.Context, conn string, waits pgsession.Waits) ([]Status, er
 		}
 
 		at := applied[m.Version]
-		if m.onlyDefinesFunction() {
+		if m.Version == emitHeadersVersion {
+			at = cmp.Or(at, applied[emitVersion])
+		} else if m.onlyDefinesFunction() {
 			at = cmp.Or(at, applied[placeVersion])
 		}
 		condition := m.installedSQL()

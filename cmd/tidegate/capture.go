@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/spf13/cobra"
@@ -44,10 +45,15 @@ func (m *migrateCmd) newCaptureCmd() *cobra.Command {
 	flags.StringVar(&c.Version, "version-column", "", "the column that holds the row's version (default none, for features version)")
 	flags.IntVar(&c.SchemaVersion, "schema-version", 1, "with --columns: the schema version of the payload")
 	remove := flags.Bool("remove", false, "drop the triggers")
+	partitions := flags.Bool("partitions", false, "only give the triggers to the partitions that lack them")
 	sql := flags.Bool("sql", false, "print the SQL, and change nothing")
 	asJSON := addJSON(cmd)
 
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		others := []string{"remove", "columns", "outbox", "aggregate-type", "id", "version-column", "schema-version"}
+		if i := slices.IndexFunc(others, flags.Changed); *partitions && i >= 0 {
+			return usage("migrate capture: --partitions and --"+others[i]+" exclude each other", "leave out one of them. --partitions keeps the options of the capture")
+		}
 		c.Table = args[0]
 		c.Waits = waitsIf(!*sql, pgsession.Unlimited())
 		cfg, _, err := m.target(cmd, c.Waits)
@@ -55,11 +61,14 @@ func (m *migrateCmd) newCaptureCmd() *cobra.Command {
 			return err
 		}
 
+		run, script := c.Create, c.SQL
+		if *remove {
+			run, script = c.Remove, c.RemoveSQL
+		} else if *partitions {
+			run, script = c.ExtendToPartitions, c.ExtendToPartitionsSQL
+		}
+
 		if *sql {
-			script := c.SQL
-			if *remove {
-				script = c.RemoveSQL
-			}
 			text, err := loggedIn(cmd.Context(), cfg, script)
 			if err != nil {
 				return explainCapture(err)
@@ -71,10 +80,6 @@ func (m *migrateCmd) newCaptureCmd() *cobra.Command {
 			return err
 		}
 
-		run := c.Create
-		if *remove {
-			run = c.Remove
-		}
 		end := m.settings.working("waiting for " + c.Table + ", and changing its triggers")
 		r, err := loggedIn(cmd.Context(), cfg, run)
 		end()
@@ -84,6 +89,10 @@ func (m *migrateCmd) newCaptureCmd() *cobra.Command {
 
 		if *asJSON {
 			return printJSON(cmd.OutOrStdout(), r)
+		}
+		if *partitions {
+			m.settings.out.Verdict(screen.Good, "", "Every partition of "+r.Table+" has the capture triggers.")
+			return nil
 		}
 		printCaptured(m.settings, r)
 		return nil

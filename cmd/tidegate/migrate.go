@@ -181,6 +181,7 @@ var contents = map[string]string{
 	"place":            "the function tidegate.place, for map features",
 	"previous_place":   "the function that records where a map feature was",
 	"place_in_degrees": "a correction of tidegate.place",
+	"emit_headers":     "a correction of tidegate.emit",
 	"uncaptured":       "a table for changes that a capture trigger could not write",
 }
 

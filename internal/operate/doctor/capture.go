@@ -34,11 +34,14 @@ func checkCapture(ctx context.Context, f *Facts) []Finding {
 		if _, ours := layers[c.Outbox]; ours {
 			level = Fail
 		}
-		if !c.Current {
+		if !c.Retries {
 			all = append(all, found(level, "the capture triggers are of an earlier release: a lock timeout stops them, and a row's last event can contradict the table",
 				step(Do, "%s", capture.Again(c.Table))).of(c.Table))
 		} else if c.OldPlace {
 			all = append(all, found(level, "the capture triggers are of an earlier release: if a line or polygon moves or is deleted, consumers of its old area may not be told",
+				step(Do, "%s", capture.Again(c.Table))).of(c.Table))
+		} else if !c.Current {
+			all = append(all, found(Warn, "the capture triggers are of an earlier release: they can make SERIALIZABLE writers fail, and miss a TRUNCATE unnoticed",
 				step(Do, "%s", capture.Again(c.Table))).of(c.Table))
 		}
 	}

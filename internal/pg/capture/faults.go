@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
+	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
 // Fault is a reason why changes of a table get no events, or wrong ones.
@@ -47,6 +48,8 @@ func Broken(ctx context.Context, db *pgx.Conn, all []Installed, layers map[strin
 			})
 		case !c.Enabled:
 			faults = append(faults, Fault{c.Table, "a capture trigger is disabled or missing", Again(c.Table)})
+		case c.Bare > 0:
+			faults = append(faults, c.barePartitions())
 		case tenants[c.Outbox] != "" && !c.writesTenant(tenants[c.Outbox]):
 			faults = append(faults, Fault{
 				c.Table, "the capture leaves " + c.Outbox + "." + tenants[c.Outbox] + " to its default, so its events can get a wrong tenant", Again(c.Table),
@@ -67,6 +70,15 @@ func Broken(ctx context.Context, db *pgx.Conn, all []Installed, layers map[strin
 	return faults, nil
 }
 
+func (c Installed) barePartitions() Fault {
+	fix := Again(c.Table)
+	if c.Current {
+		fix = "run tidegate migrate capture " + shquote.Word(c.Table) + " --partitions, and add that to the job that creates them"
+	}
+	lack := units.Count(c.Bare, "partition lacks", "partitions lack")
+	return Fault{c.Table, lack + " the capture triggers, so a statement that names a partition may have no events", fix}
+}
+
 // Faults returns the captures that Broken finds, and the tables whose changes wait in tidegate.uncaptured. layers maps each configured
 // outbox to its table of features, or to "".
 func Faults(ctx context.Context, db *pgx.Conn, layers map[string]string) ([]Fault, error) {
@@ -78,20 +90,44 @@ func Faults(ctx context.Context, db *pgx.Conn, layers map[string]string) ([]Faul
 	if err != nil {
 		return nil, err
 	}
-	tables, err := waiting(ctx, db)
+	tables, err := ReadUncaptured(ctx, db)
 	for _, c := range all {
-		if _, ours := layers[c.Outbox]; ours && slices.Contains(tables, c.Table) {
-			faults = append(faults, Fault{c.Table, "changes wait in tidegate.uncaptured", "if that lasts, remove the cause in its column problem, then " + Again(c.Table)})
+		i := slices.IndexFunc(tables, func(u Uncaptured) bool { return u.Table == c.Table })
+		if _, ours := layers[c.Outbox]; !ours || i < 0 || c.Table == "" {
+			continue
 		}
+		fault := Fault{c.Table, "changes wait in tidegate.uncaptured", "if that lasts, remove the cause in its column problem, then " + Again(c.Table)}
+		if tables[i].MayBeTruncate {
+			fault = Fault{c.Table, "changes have no events, " + AsTruncate, TruncateFix}
+		}
+		faults = append(faults, fault)
 	}
 	return faults, err
 }
 
-// waiting returns the tables that have changes in tidegate.uncaptured. Partitions count as their table.
-func waiting(ctx context.Context, db *pgx.Conn) (tables []string, err error) {
-	const query = `SELECT array(SELECT n.nspname || '.' || c.relname FROM (SELECT DISTINCT relation FROM tidegate.uncaptured_rows) AS u
-		JOIN pg_class c ON c.oid = coalesce(pg_partition_root(u.relation), u.relation) JOIN pg_namespace n ON n.oid = c.relnamespace)`
-	if err := db.QueryRow(ctx, query).Scan(&tables); err != nil {
+// Uncaptured counts the changes of a table and its partitions in tidegate.uncaptured. Table is "" for those of dropped tables.
+type Uncaptured struct {
+	Table   string
+	Changes int64
+	// MayBeTruncate means that the table has forced row security, and a change that nothing retries. Only its owner can read more.
+	MayBeTruncate bool
+}
+
+// These say what Uncaptured.MayBeTruncate means, and what to do.
+const (
+	AsTruncate  = "such as a TRUNCATE, whose rows forced row security hides"
+	TruncateFix = "as the table's owner, run SELECT problem FROM tidegate.uncaptured, which says what to do"
+)
+
+// ReadUncaptured returns the tables that have changes in tidegate.uncaptured.
+func ReadUncaptured(ctx context.Context, db *pgx.Conn) ([]Uncaptured, error) {
+	const query = `SELECT coalesce(n.nspname || '.' || c.relname, ''), sum(changes)::bigint, coalesce(bool_or(tried AND relforcerowsecurity), false)
+		FROM (SELECT relation, tried, count(*) AS changes FROM tidegate.uncaptured_rows GROUP BY 1, 2) AS u
+		LEFT JOIN pg_class c ON c.oid = coalesce(pg_partition_root(u.relation), u.relation) LEFT JOIN pg_namespace n ON n.oid = c.relnamespace
+		GROUP BY 1 ORDER BY 1`
+	rows, _ := db.Query(ctx, query) // CollectRows returns its error
+	tables, err := pgx.CollectRows(rows, pgx.RowToStructByPos[Uncaptured])
+	if err != nil {
 		return nil, fmt.Errorf("read tidegate.uncaptured: %w", err)
 	}
 	return tables, nil

@@ -10,15 +10,15 @@ import (
 )
 
 // Retry writes the events of up to 5,000 waiting changes of each table, and returns how many changes it wrote. A table that fails does not
-// stop the others. Several sessions may call it at once. Captures of an earlier release are skipped. written also counts if there is an error.
+// stop the others. Several sessions may call it at once. Captures that cannot retry are skipped. written also counts if there is an error.
 func Retry(ctx context.Context, db *pgx.Conn) (written int, err error) {
 	all, err := List(ctx, db)
 	if err != nil || len(all) == 0 {
 		return 0, err
 	}
-	tables, err := waiting(ctx, db)
+	tables, err := ReadUncaptured(ctx, db)
 	for _, c := range all {
-		if !c.Current || !slices.Contains(tables, c.Table) {
+		if !c.Retries || c.Table == "" || !slices.ContainsFunc(tables, func(u Uncaptured) bool { return u.Table == c.Table }) {
 			continue
 		}
 		var n int

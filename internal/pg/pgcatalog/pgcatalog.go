@@ -15,6 +15,12 @@ func Parts(oid string) string {
 	return `WITH RECURSIVE part(id) AS (SELECT ` + oid + `::oid UNION SELECT inhrelid FROM pg_inherits JOIN part ON inhparent = id) SELECT id FROM part`
 }
 
+// HidesRows returns the condition that the row security of a table applies to a role. table is a row of pg_class, and role the OID of one.
+func HidesRows(table, role string) string {
+	return "(" + table + ".relrowsecurity AND NOT EXISTS (SELECT FROM pg_roles exempt WHERE exempt.oid = " + role +
+		" AND (rolsuper OR rolbypassrls OR NOT " + table + ".relforcerowsecurity AND pg_has_role(exempt.oid, " + table + ".relowner, 'USAGE'))))"
+}
+
 // Schemas returns a query for the schemas that a publication has as a whole. Older servers lack pg_publication_namespace.
 func Schemas(publication string) string {
 	return `SELECT whole.refobjid FROM pg_depend link JOIN pg_depend whole USING (classid, objid)
