@@ -77,6 +77,10 @@ func maintainNeeds(ctx context.Context, conn *pgx.Conn, roleName string, t *outb
 		all = append(all, found(Warn, "tidegate maintain may not change its partitions as role "+role, fixPartitionRights(needs)...))
 	}
 
+	if needs.MayDelete && needs.RowSecurity {
+		all = append(all, found(Warn, "tidegate maintain fails, because row security may hide rows from role "+role, seeEverything(role)))
+	}
+
 	if len(needs.ForeignKeys) > 0 {
 		seen := fmt.Sprintf("tidegate maintain stops at a row that foreign key %s refers to", strings.Join(needs.ForeignKeys, " or "))
 		all = append(all, found(Warn, seen, step(Do, "unless the referring rows are deleted earlier, give the foreign key ON DELETE SET NULL, or drop it")))

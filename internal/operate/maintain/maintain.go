@@ -32,6 +32,8 @@ type Maintainer struct {
 	now    time.Time // the server's time at the beginning of the run
 
 	patience outboxsql.Patience
+	// hidesRows names an outbox whose rows the role may delete, but for its row security. It may be empty.
+	hidesRows string
 }
 
 // Result is what a run has done with one outbox, or would do, and what the outbox looks like afterwards.
@@ -62,6 +64,7 @@ func (m *Maintainer) Run(ctx context.Context) (results []*Result, err error) {
 	}
 
 	m.patience = outboxsql.Patience{}
+	m.hidesRows = ""
 	src := m.Source
 	if len(m.Source.Outboxes) > 1 { // a single outbox may wait for its lock, because no other waits behind it
 		src = src.With(src.Config.With(src.Config.Waits.Or(pgsession.Long())))
@@ -200,9 +203,13 @@ func (m *Maintainer) open(ctx context.Context, described source.Described, o *so
 	t := &outbox{name: sql.Quoted(), sql: sql, source: o}
 	t.Result = Result{Table: o.Table.Name, Created: []string{}, Dropped: []string{}, KeptRows: []KeptRows{}}
 
-	var sharded bool
-	if err := m.read.QueryRow(ctx, "SELECT "+pgcatalog.Sharded("$1::text::regclass::oid"), t.name).Scan(&sharded); err != nil {
-		return nil, fmt.Errorf("check whether Citus distributes %s: %w", t.Table, err)
+	var sharded, hidesRows bool
+	query := "SELECT " + pgcatalog.Sharded("$1::text::regclass::oid") + ", row_security_active($1) AND has_table_privilege($1, 'DELETE')"
+	if err := m.read.QueryRow(ctx, query, t.name).Scan(&sharded, &hidesRows); err != nil {
+		return nil, fmt.Errorf("read the properties of %s: %w", t.Table, err)
+	}
+	if hidesRows {
+		m.hidesRows = t.Table
 	}
 	switch {
 	case sharded && !m.Source.Polls():

@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 )
 
@@ -17,6 +18,8 @@ type Needs struct {
 	Indexes []string
 	// MayDelete is set if the role may read and delete the rows of the outbox itself.
 	MayDelete bool
+	// RowSecurity is set if policies may hide rows from the role.
+	RowSecurity bool
 	// Grant is the statement that gives the role what it lacks on the partitions, or "".
 	Grant string
 	// Owner names the table's owner, if the role must act as that owner and does not. Grant is then "" if no membership is possible.
@@ -48,7 +51,8 @@ func ReadNeeds(ctx context.Context, q *pgx.Conn, t *outboxsql.Table, role string
 		}
 	}
 
-	const query = `SELECT has_table_privilege($2::name, c.oid, 'SELECT') AND has_table_privilege($2, c.oid, 'DELETE'),
+	query := `SELECT has_table_privilege($2::name, c.oid, 'SELECT') AND has_table_privilege($2, c.oid, 'DELETE'),
+		` + pgcatalog.HidesRows("c", "(SELECT oid FROM pg_roles WHERE rolname = $2)") + `,
 		pg_get_userbyid(relowner), pg_has_role($2, relowner, 'MEMBER'),
 		ARRAY(SELECT part FROM unnest($3::text[]) AS part
 			WHERE part::regclass <> c.oid AND NOT (has_table_privilege($2, part, 'SELECT') AND has_table_privilege($2, part, 'DELETE'))),
@@ -60,7 +64,7 @@ func ReadNeeds(ctx context.Context, q *pgx.Conn, t *outboxsql.Table, role string
 		actsAsOwner bool
 		denied      []string
 	)
-	if err := q.QueryRow(ctx, query, t.Quoted(), role, byRow).Scan(&n.MayDelete, &owner, &actsAsOwner, &denied, &n.ForeignKeys); err != nil {
+	if err := q.QueryRow(ctx, query, t.Quoted(), role, byRow).Scan(&n.MayDelete, &n.RowSecurity, &owner, &actsAsOwner, &denied, &n.ForeignKeys); err != nil {
 		return nil, fmt.Errorf("read privileges and constraints of %s: %w", t.Name, err)
 	}
 

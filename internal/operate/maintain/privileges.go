@@ -9,6 +9,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgerr"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgrole"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 )
@@ -18,7 +19,11 @@ func (m *Maintainer) adviseRole(err error) error {
 	if !pgerr.Is(err, pgerr.InsufficientPrivilege) || errorpolicy.IsCoded(err) || m.change == nil {
 		return err
 	}
-	return &exitcode.Error{Code: exitcode.Postgres, Err: err, Hint: m.roleHint()}
+	hint := m.roleHint()
+	if m.hidesRows != "" {
+		hint = "row security may hide rows of " + m.hidesRows + " from this role: ALTER ROLE " + pgquote.Ident(m.role()) + " BYPASSRLS"
+	}
+	return &exitcode.Error{Code: exitcode.Postgres, Err: err, Hint: hint}
 }
 
 // roleHint returns how to get a role that may delete rows.
