@@ -105,8 +105,38 @@ func TestPolledOutboxesDrawSeqAtTheCommit(t *testing.T) {
 func TestRowThatItsTransactionUpdatesKeepsItsPlace(t *testing.T) {
 	m := newMigrated(t, migrations.Options{})
 	m.runScript(polls + oneOutbox)
-	if got := m.overtake("outbox", "BEGIN;", anEvent+"UPDATE outbox SET payload = '1' WHERE event_type = 'd';"); got != "a b c d" {
+	for _, level := range []string{"READ COMMITTED", "REPEATABLE READ"} {
+		testkit.Exec(t, m.url, "TRUNCATE outbox")
+		if got := m.overtake("outbox", "BEGIN ISOLATION LEVEL "+level+";", anEvent+"UPDATE outbox SET payload = '1' WHERE event_type = 'd';"); got != "a b c d" {
+			t.Errorf("%s: the order is %s", level, got)
+		}
+	}
+}
+
+func TestRowsAfterSkippedOnesKeepCommitOrder(t *testing.T) {
+	m := newMigrated(t, migrations.Options{})
+	m.runScript(polls + oneOutbox)
+	testkit.Exec(t, m.url, fmt.Sprintf(anEvent, "known"))
+	const skipped = `INSERT INTO outbox (id, aggregate_type, aggregate_id, event_type)
+		SELECT id, 'order', '1', 'skipped' FROM outbox, generate_series(1, 20) WHERE event_type = 'known' ON CONFLICT DO NOTHING;`
+	if got := m.overtake("outbox", "BEGIN;"+skipped, anEvent); got != "known a b c d" {
 		t.Errorf("the order is %s", got)
+	}
+}
+
+func TestOnlyOvertakenRowsAreUpdated(t *testing.T) {
+	m := newMigrated(t, migrations.Options{})
+	m.runScript(polls + oneOutbox)
+	const insert = "INSERT INTO outbox (aggregate_type, aggregate_id, event_type) SELECT 'order', n, 'e' FROM generate_series(%d, %d) n"
+	for rows, want := range map[int]string{1: "1 2", 3: "1 3 2 2", 9: "1 3 4 5 6 7 8 9 2 2"} {
+		testkit.Exec(t, m.url, "TRUNCATE outbox")
+		early := testkit.Connect(t, m.url)
+		m.exec(early, "BEGIN;"+fmt.Sprintf(insert, 1, rows))
+		testkit.Exec(t, m.url, fmt.Sprintf(insert, 2, 2))
+		m.exec(early, "COMMIT")
+		if got := testkit.Value[string](t, m.url, "SELECT string_agg(aggregate_id, ' ' ORDER BY seq) FROM outbox"); got != want {
+			t.Errorf("the aggregates are in the order %s, want %s", got, want)
+		}
 	}
 }
 
@@ -115,7 +145,7 @@ func TestBulkWriterKeepsItsOrderAndOneTransactionID(t *testing.T) {
 	m.runScript(polls + oneOutbox)
 	testkit.Exec(t, m.url, "ANALYZE outbox") // the planner believes that it is empty
 	testkit.Exec(t, m.url, "INSERT INTO outbox (aggregate_type, aggregate_id, event_type, aggregate_version) SELECT 'order', '1', 'e', n FROM generate_series(1, 100000) n")
-	const query = "SELECT count(*) FILTER (WHERE seq = aggregate_version + 100000) || ' ' || count(DISTINCT xmin::text) FROM outbox"
+	const query = "SELECT count(*) FILTER (WHERE seq = aggregate_version) || ' ' || count(DISTINCT xmin::text) FROM outbox"
 	if got := testkit.Value[string](t, m.url, query); got != "100000 1" {
 		t.Errorf("rows in their place, and transactions: %s", got)
 	}

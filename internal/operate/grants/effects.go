@@ -117,15 +117,16 @@ func (n *needs) serverParts() (parts []serverPart) {
 		}, serverPart{
 			label: "Triggers",
 			effect: []string{
-				"On an outbox of tidegate migrate that is polled by seq: tidegate_commit_order, with its function. It updates seq in each new row at the commit.",
-				"Creating it blocks writes for a moment. The script waits 2 s for that lock at most.",
+				"On an outbox of tidegate migrate that is polled by seq: tidegate_commit_order and tidegate_commit_order_insert, each with a function.",
+				"At the commit, they update seq in the new rows that another transaction has overtaken.",
+				"Creating them blocks writes for a moment, and replacing them also reads. The script waits 2 s for that lock at most.",
 			},
 			leftOut: "the trigger that keeps the events of an outbox of tidegate migrate in the order of their commits",
 		})
 	} else if len(n.outboxes) > 0 {
 		parts = append(parts, serverPart{
 			label:  "Triggers",
-			effect: []string{"If polling has left tidegate_commit_order on an outbox, it is dropped with its function. That blocks reads and writes for a moment."},
+			effect: []string{"If polling has left the triggers tidegate_commit_order* on an outbox, they are dropped with their functions. That blocks reads and writes for a moment."},
 		})
 	}
 	if len(n.features)+len(n.tables) > 0 {

@@ -39,8 +39,8 @@ func (s *script) polling() {
 	}
 
 	s.section("4. The order of commits. On an outbox of tidegate migrate, a deferred trigger draws seq again at the commit, so that no event overtakes",
-		"another of its aggregate. It costs the writer an update for each row. TRUNCATE and ALTER TABLE then fail in a transaction that has",
-		"inserted into the outbox. Other tables stay as they are.")
+		"another of its aggregate. It updates the rows that another transaction has overtaken. TRUNCATE and ALTER TABLE then fail in a",
+		"transaction that has inserted into the outbox. Other tables stay as they are.")
 	for i := range s.cfg.Outboxes {
 		s.privilegedFor(s.cfg.Outboxes[i].Table, "%s", source.SpecOf(s.cfg, &s.cfg.Outboxes[i]).CommitOrderBlock())
 	}

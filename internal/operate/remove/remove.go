@@ -33,7 +33,7 @@ type Plan struct {
 	Steps  []Step   `json:"steps"`
 	Risks  []string `json:"risks"` // each needs --force
 	Kept   []string `json:"kept"`
-	// Uninstall drops the roles that serve only this source, and the publications of a polling one. A new start may need them, so it is never run.
+	// Uninstall drops the roles that serve only this source, and the publications and triggers of a polling one. A new start may need them, so it is never run.
 	Uninstall []string `json:"uninstall_sql"`
 	NextStart []string `json:"next_start"` // what a new start of the source will find
 	// Statements is Uninstall with the roles that may run it.
@@ -141,7 +141,7 @@ func Read(ctx context.Context, cfg *config.Config, log *slog.Logger, streams []s
 	r := &Removal{streams: streams}
 	return r.read(ctx, cfg, log,
 		r.checkNamedStreams, r.connect, r.inspect, r.readOwner, r.refuseRunning, r.checkWaitingBridge, r.planSlot, r.planStreams, r.planRecords,
-		r.findDeliver, r.listKept, r.planUnreadPublications, r.planRoles)
+		r.findDeliver, r.listKept, r.planUnreadPublications, r.planCommitOrder, r.planRoles)
 }
 
 // ReadReset is Read for a new start in development. The plan also deletes the source's own streams with their consumers' inbox rows,

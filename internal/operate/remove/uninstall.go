@@ -57,6 +57,18 @@ func (r *Removal) planUnreadPublications(ctx context.Context) error {
 	return err
 }
 
+// planCommitOrder leaves the triggers of polled outboxes to their owners. Without a poller, they only cost the application time.
+func (r *Removal) planCommitOrder(ctx context.Context) error {
+	if r.sharer() != "" {
+		return nil
+	}
+	triggers, err := outboxsql.ReadOrderTriggers(ctx, r.sql, r.source.OutboxNames())
+	for _, t := range triggers {
+		r.addToUninstall(Statement{Who: "role " + t.Owner, SQL: t.Drop})
+	}
+	return err
+}
+
 // listKept says what every removal leaves.
 func (r *Removal) listKept(ctx context.Context) error {
 	r.keepAt("all tables with their rows, indexes, triggers and replica identities, all functions, and the KV buckets. The application can go on writing events", Planned)
