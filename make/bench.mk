@@ -1,6 +1,6 @@
 # The benchmarks. The Makefile includes this file after suites.mk, which names the releases.
 
-.PHONY: bench bench-durable bench-cluster bench-layers bench-start bench-cost bench-outboxes bench-tenants bench-spill bench-growth bench-tables bench-stages bench-subjects bench-recover bench-deliver
+.PHONY: bench bench-durable bench-cluster bench-layers bench-start bench-cost bench-outboxes bench-tenants bench-spill bench-growth bench-tables bench-stages bench-subjects bench-recover bench-deliver bench-writers
 
 # The last release takes turns with today's build.
 BESIDE := -released $(LAST) -rows 100000 -rounds $(or $(ROUNDS),7)
@@ -64,6 +64,9 @@ bench-subjects: servers $(LAST)/bench-consumer ## measure the CPU time of nats-s
 
 bench-recover: servers $(LAST)/tidegate ## measure the recovery of a gap and of a deleted stream, also before a full slot, in turn with the last release (ONLY=AGap; ONLY=BeforeAFullSlot ROWS=1000000 ROUNDS=2 PROGRAM=path)
 	ROWS=$(ROWS) ROUNDS=$(ROUNDS) PROGRAM=$(abspath $(PROGRAM)) go test -count=1 -vet=off -timeout 60m -tags large -run '^$$' -bench 'Recover$(ONLY)' -benchtime 1x ./test/repair $(FLAGS)
+
+bench-writers: programs $(LAST)/tidegate ## measure what our triggers cost the application, in turn with no trigger and with the last release (ONLY=Polling ROUNDS=5)
+	TEST_PROGRAMS=$(CURDIR)/bin/test go test -count=1 -vet=off -timeout 60m -run '^$$' -bench '$(or $(ONLY),.)' -benchtime $(or $(ROUNDS),5)x ./test/writers $(FLAGS)
 
 bench-deliver: programs $(LAST)/tidegate ## measure tidegate deliver in turn with the last release, and its memory (ONLY=Memory)
 	TEST_PROGRAMS=$(CURDIR)/bin/test go test -count=1 -vet=off -timeout 60m -tags upgrade -run '^$$' -bench '$(or $(ONLY),.)' -benchtime 1x ./test/deliver $(FLAGS)

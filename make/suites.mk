@@ -1,7 +1,7 @@
 # The long suites, and the tests that need more than Go and the servers. The Makefile includes this file.
 
 .PHONY: mutants repeat long soak test-long test-long-race test-long-sim test-long-slow test-long-quick test-long-faults test-chart test-compose test-console
-.PHONY: screenshots test-gis test-release test-upgrade releases test-versions verify-large incidents recoveries interruptions together tenants departures corrections retention retention-today routine
+.PHONY: screenshots test-gis test-release test-upgrade releases test-versions verify-large incidents recoveries interruptions writers together tenants departures corrections retention retention-today routine
 .PHONY: faults faults-each faults-commands chaos vulnerabilities cover fuzz
 
 mutants: servers ## plant bugs in the code that decides about rows, and check that a short test catches each (ONLY='maintain deletes')
@@ -109,6 +109,9 @@ recoveries: programs ## cause every pair of incidents beside supervised bridges,
 
 interruptions: programs ## interrupt first starts and recoveries at drawn moments, while rows are written and deleted (SEEDS=12 SEED=1 ONLY=first-start AT_ONCE=4 PROGRAM=path)
 	SEED=$(SEED) SEEDS=$(or $(SEEDS),12) PROGRAM=$(abspath $(PROGRAM)) $(GOTEST) -parallel $(or $(AT_ONCE),4) -v -run 'InterruptedCopiesLoseNothing/$(ONLY)' $(FLAGS) ./test/repair
+
+writers: programs ## run what applications do, with and without our triggers, and compare the outcomes (SEEDS=56 SEED=1 PROGRAM=path)
+	SEED=$(SEED) SEEDS=$(or $(SEEDS),56) PROGRAM=$(abspath $(PROGRAM)) $(GOTEST) $(FLAGS) ./test/writers
 
 together: programs ## let replicas and commands meet at one source, with one held at a drawn request (SEEDS=200 SEED=1 AT_ONCE=8 PROGRAM=path); logs of failures go to bin/together
 	TMPDIR=$$(scripts/tmpdir.sh) SEED=$(SEED) SEEDS=$(or $(SEEDS),200) PROGRAM=$(abspath $(PROGRAM)) LOGS=$(CURDIR)/bin/together TEST_PROGRAMS=$(CURDIR)/bin/test \

@@ -88,6 +88,7 @@ SLOW := \
 	./test/accounts \
 	./test/tenants \
 	./test/corrections \
+	./test/writers \
 	./test/deliver \
 	./test/unattended \
 	./test/faults \

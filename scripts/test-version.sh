@@ -69,6 +69,7 @@ test_postgres() {
 	run internal/bridge/wal/start -test.run 'LeavesAStartAlone|OrphanedHolder'
 	run internal/accounting/unsent
 	run test/versions -test.skip '^TestNATS'
+	run test/writers
 	run test/chaos -test.run TestTheCopyEqualsTheTable
 	run_faults
 }

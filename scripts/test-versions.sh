@@ -44,6 +44,6 @@ mkdir -p "$LOGS"
 PROGRAMS=$(mktemp -d)
 trap 'trap "" INT TERM; rm -rf "$PROGRAMS"' EXIT
 
-go test -c -o "$PROGRAMS/" ./docs ./decoder ./event ./slot ./publish ./internal/ordered ./internal/slotmonitor ./internal/operate/grants ./internal/geo/lookup ./internal/pg/pgcatalog ./internal/pg/pgsession ./internal/pg/slotlock ./internal/accounting/unsent ./internal/bridge/wal/start ./internal/bridge/wal/tablecopy ./test/versions ./test/faults ./test/chaos
+go test -c -o "$PROGRAMS/" ./docs ./decoder ./event ./slot ./publish ./internal/ordered ./internal/slotmonitor ./internal/operate/grants ./internal/geo/lookup ./internal/pg/pgcatalog ./internal/pg/pgsession ./internal/pg/slotlock ./internal/accounting/unsent ./internal/bridge/wal/start ./internal/bridge/wal/tablecopy ./test/versions ./test/writers ./test/faults ./test/chaos
 go build -o "$PROGRAMS/nats-server" ./internal/testkit/natsd
 xargs -L 1 -P "${AT_ONCE:-$(nproc)}" scripts/test-version.sh <<<"$versions"
