@@ -62,15 +62,6 @@ func (c *captureTest) create(o migrations.Capture) *migrations.Captured {
 	return r
 }
 
-// copyTriggers copies the capture triggers of a table to one of its partitions, as docs/tables.md describes.
-func (c *captureTest) copyTriggers(table, partition string) {
-	c.Helper()
-	for _, trigger := range testkit.Column[string](c, c.url, `SELECT replace(pg_get_triggerdef(oid), ' ON public.`+table+` ', ' ON public.`+partition+` ')
-		FROM pg_trigger WHERE tgrelid = 'public.`+table+`'::regclass AND tgname LIKE 'tidegate%'`) {
-		c.exec(trigger)
-	}
-}
-
 // events removes the rows of public.outbox and returns them.
 func (c *captureTest) events() string {
 	c.Helper()
@@ -356,10 +347,8 @@ removed {1,1} {"total": 6}
 created {1,2} {"total": 6}
 removed {1,2} {"total": 6}`)
 
-	// Statements on a partition itself are captured only if it has the same triggers: see docs/tables.md.
 	c.exec("INSERT INTO orders_2 VALUES (1, 2, 5)")
-	c.want(c.events(), "")
-	c.copyTriggers("orders", "orders_2")
+	c.want(c.events(), `created {1,2} {"total": 5}`)
 	c.exec("UPDATE orders_2 SET total = 7", "UPDATE orders SET total = 8")
 	c.want(c.events(), "changed {1,2} {\"total\": 7}\nchanged {1,2} {\"total\": 8}")
 }
@@ -409,7 +398,7 @@ func TestTruncateWritesAnEventForEachRemovedRow(t *testing.T) {
 		INSERT INTO parent VALUES (1); INSERT INTO child VALUES (2); INSERT INTO parts VALUES (1), (2)`)
 	c.create(migrations.Capture{Table: "parent", Columns: []string{"id"}})
 	c.create(migrations.Capture{Table: "parts", Columns: []string{"id"}})
-	c.copyTriggers("parts", "parts_2")
+	c.exec("DROP TRIGGER tidegate_capture_truncate ON parts_1")
 	c.exec("TRUNCATE ONLY parent")
 	c.want(c.events(), `removed 1 {"id": 1}`)
 	c.exec("TRUNCATE parts")
@@ -434,7 +423,6 @@ func TestWaitingChangesOfPartitionsAreReportedAndPublished(t *testing.T) {
 	c := newCaptureTest(t, `CREATE TABLE parts (id int PRIMARY KEY) PARTITION BY LIST (id); CREATE TABLE parts_1 PARTITION OF parts DEFAULT`)
 	parts := migrations.Capture{Table: "parts", Columns: []string{"id"}}
 	c.create(parts)
-	c.copyTriggers("parts", "parts_1")
 	c.exec("ALTER TABLE outbox RENAME TO away", "INSERT INTO parts_1 VALUES (1)", "INSERT INTO parts VALUES (2)", "ALTER TABLE away RENAME TO outbox")
 	if r, err := parts.Remove(t.Context(), c.url); err != nil || r.Waiting != 2 {
 		t.Errorf("removed: %+v, %v", r, err)

@@ -46,6 +46,7 @@ func TestEmitRefusesUnpublishableEvents(t *testing.T) {
 		`'order', '1', 'a', to_jsonb(repeat('x', 990000)), headers => jsonb_build_object('a', repeat('x', 60000))`: "54000",
 		`'order', '1', 'a', '{}', headers => jsonb_build_object('a', repeat('x', 65000))`:                          "54000",
 		`'order', '1', 'a', '{}', headers => jsonb_build_object('a', repeat('%', 22000))`:                          "54000",
+		`'order', '1', 'a', '{}', headers => jsonb_build_object('a', repeat('"', 33000))`:                          "54000",
 		`'order', repeat('x', 3828), 'a', '{}'`:                                                                    "54000",
 		`'order', repeat('.', 1300), 'a', '{}'`:                                                                    "54000",
 		`'order', repeat(chr(133), 650), 'a', '{}'`:                                                                "54000",
@@ -61,6 +62,20 @@ func TestEmitRefusesUnpublishableEvents(t *testing.T) {
 	}
 	exec(t, conn, "SELECT tidegate.emit('order', '1', 'a', to_jsonb(repeat('x', 1047500)))")
 	exec(t, conn, "SELECT tidegate.emit('order', repeat('x', 3827), 'a', '{}', headers => jsonb_build_object('a', repeat('%', 20000)))")
+}
+
+func TestUpCorrectsAReleasedEmit(t *testing.T) {
+	c := databaseAfter(t, released(t, "release0130"))
+	c.want(names(up(t, c.url, migrations.Options{}).Applied), "emit_headers")
+	c.want(states(t, c.url), allApplied)
+	const emit = `SELECT tidegate.emit('order', '1', 'a', '{}', schema_version => -2147483648, headers => jsonb_build_object('a', repeat('"', %d)))`
+	c.exec(fmt.Sprintf(emit, 32745))
+	if size := query[int](t, c.conn, "SELECT octet_length(headers::text) FROM outbox"); size > 65535 {
+		t.Errorf("the headers have %d bytes", size)
+	}
+	if _, err := c.conn.Exec(t.Context(), fmt.Sprintf(emit, 32746)); err == nil {
+		t.Error("longer headers are accepted")
+	}
 }
 
 // TestEmitRefusesTheHeadersThatTheBridgeParks compares the errors of tidegate.emit with those of the bridge's router.

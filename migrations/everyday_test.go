@@ -130,7 +130,7 @@ func (c *captureTest) createFollowingHints(capture migrations.Capture, url strin
 
 func TestAnApplicationWithoutRightsStillMigratesAtItsStart(t *testing.T) {
 	c := databaseAfter(t, released(t, "release040"), "DROP ROLE IF EXISTS starter; CREATE ROLE starter LOGIN; GRANT SELECT ON tidegate.schema_version TO starter")
-	if r := up(t, c.url+"&user=starter", migrations.Options{}); len(r.Applied) > 0 || len(r.Kept) != 1 {
+	if r := up(t, c.url+"&user=starter", migrations.Options{}); len(r.Applied) > 0 || len(r.Kept) != 2 {
 		t.Errorf("%+v", r)
 	}
 }

@@ -76,7 +76,7 @@ func (m Migration) installedSQL() string {
 	case degreesVersion:
 		return "NOT " + outdatedPlace + "\n    AND NOT " + capture.CrashingPlace
 	case emitHeadersVersion:
-		return hasFunction("emit") + " AND NOT " + outdatedEmit
+		return "NOT " + outdatedEmit
 	}
 	return "false"
 }
@@ -94,8 +94,6 @@ func (m Migration) undoneSQL(needsFeatures bool) string {
 		return noFeatureOutbox + " AND (" + noOutbox + " OR to_regclass('public.features_geom_idx') IS NOT NULL)"
 	case m.Version == emitVersion: // it drops its function if the outbox does not fit
 		return "NOT " + hasFunction("emit") + " AND (" + noOutbox + " OR " + ownOutbox + " OR " + format1Tables[outboxVersion].exists() + ")"
-	case m.Version == emitHeadersVersion:
-		return outdatedEmit + " OR " + Migration{Version: emitVersion}.undoneSQL(needsFeatures)
 	}
 	return "NOT (" + m.installedSQL() + ")"
 }

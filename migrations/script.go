@@ -81,11 +81,7 @@ func PlainScript() (string, error) {
 		return "", err
 	}
 	emit, err := Migration{Version: emitVersion, Name: "emit"}.sql()
-	if err != nil {
-		return "", err
-	}
-	headers, err := Migration{Version: emitHeadersVersion, Name: "emit_headers"}.sql()
-	return "-- +goose Up\n-- +goose StatementBegin\n" + table + "\n" + createSchema + "\n" + emit + headers + "-- +goose StatementEnd\n", err
+	return "-- +goose Up\n-- +goose StatementBegin\n" + table + "\n" + createSchema + "\n" + emit + "-- +goose StatementEnd\n", err
 }
 
 var (
@@ -104,6 +100,12 @@ func (m Migration) sql() (string, error) {
 		return "", fmt.Errorf("read migration %s: %w", m.Name, err)
 	}
 	switch m.Version {
+	case emitVersion: // a new function gets its correction at once
+		correction, err := Migration{Version: emitHeadersVersion, Name: "emit_headers"}.sql()
+		if err != nil {
+			return "", err
+		}
+		text = append(text, correction...)
 	case emitHeadersVersion: // it creates nothing
 		return gooseMark.ReplaceAllString(string(text), ""), nil
 	case previousPlaceVersion:

@@ -63,9 +63,7 @@ func List(ctx context.Context, conn string, waits pgsession.Waits) ([]Status, er
 		}
 
 		at := applied[m.Version]
-		if m.Version == emitHeadersVersion {
-			at = cmp.Or(at, applied[emitVersion])
-		} else if m.onlyDefinesFunction() {
+		if m.onlyDefinesFunction() {
 			at = cmp.Or(at, applied[placeVersion])
 		}
 		condition := m.installedSQL()
@@ -82,6 +80,8 @@ func List(ctx context.Context, conn string, waits pgsession.Waits) ([]Status, er
 		}
 
 		switch {
+		case done && m.Version == emitHeadersVersion: // it is a part of emit, unless an earlier release has created that
+			continue
 		case done && leftOut:
 			s.State = LeftOut
 		case done && !incomplete:

@@ -19,16 +19,15 @@ func (m *Maintainer) adviseRole(err error) error {
 	if !pgerr.Is(err, pgerr.InsufficientPrivilege) || errorpolicy.IsCoded(err) || m.change == nil {
 		return err
 	}
-	hint := m.roleHint()
-	if m.hidesRows != "" {
-		hint = "row security may hide rows of " + m.hidesRows + " from this role: ALTER ROLE " + pgquote.Ident(m.role()) + " BYPASSRLS"
-	}
-	return &exitcode.Error{Code: exitcode.Postgres, Err: err, Hint: hint}
+	return &exitcode.Error{Code: exitcode.Postgres, Err: err, Hint: m.roleHint()}
 }
 
 // roleHint returns how to get a role that may delete rows.
 func (m *Maintainer) roleHint() string {
 	role := m.role()
+	if m.hidesRows != "" {
+		return "row security may hide rows of " + m.hidesRows + " from this role: ALTER ROLE " + pgquote.Ident(role) + " BYPASSRLS"
+	}
 	if strings.HasSuffix(role, "_maintain") {
 		return "run the SQL that tidegate init --sql prints; it grants the privileges to " + role
 	}
