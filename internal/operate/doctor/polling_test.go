@@ -45,6 +45,10 @@ func noCommitOrder() expected {
 	return expected{check: "order", object: "outbox", level: doctor.Warn, seen: "does not draw seq at the commit"}
 }
 
+func outdatedCommitOrder() expected {
+	return expected{check: "order", object: "outbox", level: doctor.Warn, seen: "is not enabled ALWAYS"}
+}
+
 func TestProposedFixesResolvePollingProblems(t *testing.T) {
 	checkFixes(t, testkit.SharedPostgres(t), testkit.NATS(t), "p", true, []fixCase{
 		{name: "no column published_at", do: func(s *setup) {
@@ -98,6 +102,10 @@ func TestProposedFixesResolvePollingProblems(t *testing.T) {
 			s.drawSeqAtCommit()
 			s.exec("ALTER TABLE outbox DISABLE TRIGGER tidegate_commit_order")
 		}, want: noCommitOrder()},
+		{name: "the trigger of the commit order does not always fire", do: func(s *setup) {
+			s.drawSeqAtCommit()
+			s.exec("ALTER TABLE outbox ENABLE TRIGGER tidegate_commit_order")
+		}, want: outdatedCommitOrder()},
 		{name: "a slot has polling's trigger", do: func(s *setup) {
 			s.drawSeqAtCommit()
 			s.set("source.kind", "wal")
