@@ -101,7 +101,7 @@ func TestMigrationsShareOneSession(t *testing.T) {
 		})
 	}
 	all.Wait()
-	if n := testkit.Value[int](t, direct, "SELECT count(*) FROM tidegate.schema_version WHERE version_id > 0"); n != len(migrations.All())-2 { // two only define functions
+	if n := testkit.Value[int](t, direct, "SELECT count(*) FROM tidegate.schema_version WHERE version_id > 0"); n != len(migrations.All())-3 { // three only define functions
 		t.Errorf("%d migrations are recorded", n)
 	}
 	testkit.Exec(t, direct, "CREATE TABLE orders (id int PRIMARY KEY)")
