@@ -46,6 +46,12 @@ func TestANewPartitionIsReportedUntilItHasTheTriggers(t *testing.T) {
 	c.want(c.events(), "created 2 {\"id\": 2}\ncreated 3 {\"id\": 3}")
 }
 
+func TestANewPartitionHidesNoWrongTenant(t *testing.T) {
+	c, _ := newPartitionedCapture(t)
+	c.exec("ALTER TABLE outbox ADD tenant text DEFAULT current_schema()", "CREATE TABLE parts_2 PARTITION OF parts FOR VALUES IN (2)")
+	c.wantOnlyFault("wrong tenant")
+}
+
 func TestADetachedPartitionIsATableOfItsOwn(t *testing.T) {
 	c, _ := newPartitionedCapture(t)
 	c.exec("ALTER TABLE parts DETACH PARTITION parts_1", "INSERT INTO parts_1 VALUES (1)", "TRUNCATE parts_1")

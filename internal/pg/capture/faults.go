@@ -34,6 +34,7 @@ func Broken(ctx context.Context, db *pgx.Conn, all []Installed, layers map[strin
 	for _, c := range all {
 		layer, ours := layers[c.Outbox]
 		renewed := slices.ContainsFunc(all, func(other Installed) bool { return other.Table == c.MadeFor })
+		before := len(faults)
 		switch {
 		case !ours, c.Table == "" && renewed:
 		case c.Table == "":
@@ -48,8 +49,6 @@ func Broken(ctx context.Context, db *pgx.Conn, all []Installed, layers map[strin
 			})
 		case !c.Enabled:
 			faults = append(faults, Fault{c.Table, "a capture trigger is disabled or missing", Again(c.Table)})
-		case c.Bare > 0:
-			faults = append(faults, c.barePartitions())
 		case tenants[c.Outbox] != "" && !c.writesTenant(tenants[c.Outbox]):
 			faults = append(faults, Fault{
 				c.Table, "the capture leaves " + c.Outbox + "." + tenants[c.Outbox] + " to its default, so its events can get a wrong tenant", Again(c.Table),
@@ -65,6 +64,9 @@ func Broken(ctx context.Context, db *pgx.Conn, all []Installed, layers map[strin
 					"correct outboxes[].feature.table, or " + OwnOutbox(c.Table, c.Outbox),
 				})
 			}
+		}
+		if ours && c.Bare > 0 && len(faults) == before { // it comes last, because each new partition would hide a graver fault
+			faults = append(faults, c.barePartitions())
 		}
 	}
 	return faults, nil
