@@ -1,6 +1,6 @@
 /* Runs at the commit. The first row decides for all, and notes that in a setting: {the first seq, the last, whether each row draws again}. */
 BEGIN
-  /* The usual transaction has one row, and needs few expressions. Either nobody has drawn a later number, or no later row has its aggregate. */
+  /* The usual transaction has one row, and needs few expressions. Either no session has drawn a later number, or no later row has its aggregate. */
   BEGIN
     CASE (CASE WHEN {is_named} THEN CASE WHEN NEW.seq = pg_sequence_last_value({sequence}) THEN set_config({drawn}, '', true)
       WHEN NEW.seq = currval({sequence}) AND NEW.seq >= pg_sequence_last_value({sequence}) - 100 AND current_setting({drawn}, true) LIKE '{1,%,%,1,%}'
@@ -38,7 +38,7 @@ BEGIN
       IF is_first THEN
         drawn := nullif(current_setting({drawn}, true), '');
         decided := ARRAY[NEW.seq, currval(coalesce(drawn[2], pg_get_serial_sequence(outbox::regclass::text, 'seq')::regclass::oid::bigint)), NULL];
-        /* 1. Nobody else has drawn a number since this transaction's first. */
+        /* 1. No other session has drawn a number since this transaction's first. */
         IF NEW.seq >= drawn[3] AND pg_sequence_last_value(drawn[2]) = drawn[3] + drawn[4] - 1 THEN
           decided[3] := 0;
         /* 2. Only the rows of aggregates that others have written since are overtaken. Beyond 100 such rows, all count as that. */

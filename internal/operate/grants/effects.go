@@ -119,7 +119,7 @@ func (n *needs) serverParts() (parts []serverPart) {
 			effect: []string{
 				"On an outbox of tidegate migrate that is polled by seq: tidegate_commit_order and tidegate_commit_order_insert, each with a function.",
 				"At the commit, they update seq in the new rows that another transaction has overtaken.",
-				"Creating them blocks writes for a moment, and replacing them also reads. The script waits 2 s for that lock at most.",
+				"Creating them blocks writes for a moment. Replacing them blocks reads too. The script waits 2 s for that lock at most.",
 			},
 			leftOut: "the trigger that keeps the events of an outbox of tidegate migrate in the order of their commits",
 		})
