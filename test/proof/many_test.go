@@ -2,6 +2,7 @@ package proof_test
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -182,8 +183,14 @@ func (s *tenants) costs() map[string]cost {
 		maintainer := s.maintainer()
 		maintainer.DryRun = true
 		if advance := maintainer.Progress; advance != nil {
+			// The first report is the wait for the slot. How often that is repeated depends on when the server flushes its WAL.
+			var waiting string
+			var trips int64
 			maintainer.Progress = func(doing string, rows int64) {
-				trips := m.trips.Load()
+				if doing != waiting {
+					trips = m.trips.Load()
+				}
+				waiting = cmp.Or(waiting, doing)
 				advance(doing, rows)
 				m.trips.Store(trips)
 			}
