@@ -52,3 +52,26 @@ func TestUninstallDropsOnlyRolesWithoutOtherUses(t *testing.T) {
 		s.Errorf("roles %q are left after:\n%s", left, out)
 	}
 }
+
+func TestUninstallDropsTheTriggersOfTheCommitOrder(t *testing.T) {
+	beginWithProgram(t)
+	s := newSite(t, "poll", testkit.SharedPostgres(t), testkit.NATS(t))
+	s.exec("{admin}", createOutbox+`; ALTER TABLE {name} ADD seq bigint GENERATED ALWAYS AS IDENTITY,
+		ADD aggregate_version bigint, ADD headers jsonb, ADD traceparent text`)
+	testkit.Exec(s, s.url("{admin}"), s.run(0, "init", "--sql"))
+	s.publishSeed()
+	const ours = `SELECT (SELECT count(*) FROM pg_trigger WHERE starts_with(tgname, 'tidegate_'))
+		+ (SELECT count(*) FROM pg_proc WHERE starts_with(proname, 'tidegate_'))`
+	if n := testkit.Value[int](s, s.superuser, ours); n != 4 {
+		s.Fatalf("there are %d triggers and functions", n)
+	}
+
+	out := s.run(0, "remove", "--yes", s.name)
+	for _, drop := range regexp.MustCompile(`DROP TRIGGER .*;`).FindAllString(out, -1) {
+		s.exec("{admin}", drop)
+	}
+	if n := testkit.Value[int](s, s.superuser, ours); n != 0 {
+		s.Errorf("%d triggers and functions are left after:\n%s", n, out)
+	}
+	s.exec("{admin}", insertEvent)
+}
