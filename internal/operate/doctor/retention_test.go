@@ -21,10 +21,11 @@ func TestMaintainWorksAfterTheFixOfDoctor(t *testing.T) {
 	)
 	pg, nats := testkit.SharedPostgres(t), testkit.NATS(t)
 	for name, c := range map[string]struct{ sql, seen string }{
-		"index": {index + " WHERE published_at IS NULL" + large, "no index"},
-		"role":  {index, "may not delete"},
-		"hash":  {" PARTITION BY HASH (id)" + part + "WITH (MODULUS 1, REMAINDER 0)", "its partitions"},
-		"range": {" PARTITION BY RANGE (created_at)" + part + "FROM ('2019-12-01') TO ('2020-02-01')", "its partitions"},
+		"index":  {index + " WHERE published_at IS NULL" + large, "no index"},
+		"role":   {index, "may not delete"},
+		"policy": {index + "; ALTER TABLE outbox ENABLE ROW LEVEL SECURITY", "row security may hide rows"},
+		"hash":   {" PARTITION BY HASH (id)" + part + "WITH (MODULUS 1, REMAINDER 0)", "its partitions"},
+		"range":  {" PARTITION BY RANGE (created_at)" + part + "FROM ('2019-12-01') TO ('2020-02-01')", "its partitions"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newSetup(t, pg, nats, "keep_"+name, pg.PlainDatabase(t))
@@ -34,7 +35,7 @@ func TestMaintainWorksAfterTheFixOfDoctor(t *testing.T) {
 			s.set("retention.keep", "192h")
 			env.RecordPolled(t, s.load())
 			role := s.useRole("")
-			s.exec("GRANT SELECT ON outbox TO " + role)
+			s.exec("GRANT SELECT ON outbox TO " + role + "; ALTER ROLE " + role + " BYPASSRLS")
 			if name != "role" {
 				s.exec(strings.ReplaceAll("CREATE ROLE {r} LOGIN; GRANT USAGE ON SCHEMA app TO {r}; GRANT SELECT, DELETE ON outbox TO {r}", "{r}", role+"_maintain"))
 			}
@@ -43,6 +44,8 @@ func TestMaintainWorksAfterTheFixOfDoctor(t *testing.T) {
 			call := testkit.Call{Args: []string{"maintain", "--postgres-url", s.url + "&user=" + role + "_maintain"}, Config: s.text()}
 			if code, out := testkit.Binary(t).Run(t, time.Minute, call); code == 0 {
 				t.Fatalf("maintain needs no fix:\n%s", out)
+			} else if strings.Contains(out, "BYPASSRLS") != (name == "policy") {
+				t.Errorf("maintain gives the wrong advice:\n%s", out)
 			}
 			for _, step := range s.find(s.runDoctor(), expected{check: "growth", level: doctor.Warn, seen: c.seen}).Fix {
 				s.apply(step)
