@@ -12,6 +12,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/pg/charset"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/process/exitcode"
 	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
@@ -34,13 +35,12 @@ type member struct {
 }
 
 // membersQuery lists the tables of the schema $1, for the role $2. A role that does not exist yet bypasses no row security.
-const membersQuery = `SELECT c.relname::text,
+var membersQuery = `SELECT c.relname::text,
     coalesce((SELECT rn.nspname || '.' || r.relname FROM pg_class r JOIN pg_namespace rn ON rn.oid = r.relnamespace
       WHERE c.relispartition AND r.oid = pg_partition_root(c.oid)), ''),
     coalesce((SELECT min(extname::text) FROM pg_depend JOIN pg_extension e ON e.oid = refobjid
       WHERE classid = 'pg_class'::regclass AND objid = c.oid AND deptype = 'e'), ''),
-    c.relrowsecurity AND NOT EXISTS (SELECT FROM pg_roles r WHERE rolname = role.name
-      AND (rolsuper OR rolbypassrls OR NOT c.relforcerowsecurity AND pg_has_role(r.oid, c.relowner, 'USAGE'))), role.name
+    ` + pgcatalog.HidesRows("c", "(SELECT oid FROM pg_roles WHERE rolname = role.name)") + `, role.name
   FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace, coalesce(nullif($2::text, ''), current_user::text) AS role(name)
   WHERE n.nspname = $1 AND c.relkind IN ('r', 'p', 'f') ORDER BY c.relname`
 
