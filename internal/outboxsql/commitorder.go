@@ -35,8 +35,8 @@ func hasTriggers(count, condition string) string {
       AND proowner = (SELECT relowner FROM pg_class WHERE oid = tbl) AND ` + condition + `))`
 }
 
-// redraws is the condition that the triggers of some release work. Up to 0.13.0, there was only the deferred one.
-var redraws = hasTriggers("(SELECT greatest(count(*), 1) FROM pg_trigger WHERE tgrelid = tbl AND "+isOurTrigger+")", "tgenabled IN ('O', 'A')")
+// redraws is the condition that the triggers of some release work. Up to 0.13.0, there was only the deferred one, which had no WHEN.
+var redraws = hasTriggers("2 - (SELECT count(*) FROM pg_trigger WHERE tgrelid = tbl AND tgname = '"+commitTrigger+"' AND tgqual IS NULL)", "tgenabled IN ('O', 'A')")
 
 // areCurrent is the condition that the triggers are those that the block would create for the row named of namesOf.
 var areCurrent = hasTriggers("2", "tgenabled = 'A' AND starts_with(prosrc, named.mark)")

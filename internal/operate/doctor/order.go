@@ -41,7 +41,7 @@ func withTrigger(order Finding, trigger outboxsql.CommitOrder, spec outboxsql.Sp
 	case trigger.Outdated:
 		outdated := found(Warn, "its trigger tidegate_commit_order is of an earlier release, was made for another name or aggregate, or is not enabled ALWAYS",
 			step(SQL, "%s", spec.CommitOrderSQL()), aside("or run the SQL of tidegate init --sql again"))
-		outdated.Why = "it can cost the application an update for each event, and can reorder the events of a restore or of a session that turns triggers off"
+		outdated.Why = "it can cost the application an update for each event, and can leave events out of order: in a restore, in a session that turns triggers off, or in an aggregate that is mapped anew"
 		return []Finding{order, outdated}
 	case trigger.Needless:
 		needless := found(Warn, "it has the trigger tidegate_commit_order, which only polling by seq needs", step(SQL, "%s", spec.CommitOrderSQL()))

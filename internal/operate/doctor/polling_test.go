@@ -102,6 +102,10 @@ func TestProposedFixesResolvePollingProblems(t *testing.T) {
 			s.drawSeqAtCommit()
 			s.exec("ALTER TABLE outbox DISABLE TRIGGER tidegate_commit_order")
 		}, want: noCommitOrder()},
+		{name: "the deferred trigger is gone", do: func(s *setup) {
+			s.drawSeqAtCommit()
+			s.exec("DROP TRIGGER tidegate_commit_order ON outbox")
+		}, want: noCommitOrder()},
 		{name: "the trigger of the commit order does not always fire", do: func(s *setup) {
 			s.drawSeqAtCommit()
 			s.exec("ALTER TABLE outbox ENABLE TRIGGER tidegate_commit_order")
