@@ -24,6 +24,12 @@ BEGIN
         IF NOT FOUND THEN
             RETURN NULL; -- it was detached
         END IF;
+        -- Rows leave a default partition for a new one, which writes no event when it is attached. The retry sees whether they are gone.
+        IF TG_OP = 'DELETE' AND current_setting('transaction_isolation') = 'read committed' THEN
+            IF EXISTS (SELECT FROM pg_partitioned_table WHERE partdefid = TG_RELID) AND NOT row_security_active(captured) THEN
+                problem := {moving};
+            END IF;
+        END IF;
     END IF;
     IF current_setting('tidegate.announced', true) <> '' THEN
         IF EXISTS (SELECT FROM pg_class AS c JOIN pg_namespace AS n ON n.oid = relnamespace
@@ -38,19 +44,22 @@ BEGIN
         END IF;
     END IF;
     BEGIN
-        IF EXISTS (SELECT FROM tidegate.uncaptured_rows WHERE relation = captured AND NOT tried) THEN
+        IF problem IS NULL AND EXISTS (SELECT FROM tidegate.uncaptured_rows WHERE relation = captured AND (NOT tried OR {may_have_moved})) THEN
+            IF {may_have_moved} THEN -- a row whose key is inserted again has not moved
+                UPDATE tidegate.uncaptured AS w SET problem = behind, tried = false WHERE w.relation = captured AND w.problem = {moving} AND {is_inserted};
+            END IF;
             -- The application's statement retries only a few changes, and risks no serialization failure. The bridge retries the others.
             IF current_setting('transaction_isolation') = 'read committed' AND (
                 SELECT count(*) <= 100 AND bool_and(few.problem = behind OR few.problem LIKE 'temporary: %')
                   FROM (SELECT u.problem FROM tidegate.uncaptured AS u WHERE relation = captured AND NOT tried LIMIT 101) AS few) THEN
-                PERFORM {function}(100);
+                PERFORM {function}((SELECT count(*) FROM tidegate.uncaptured_rows WHERE relation = captured AND NOT tried)::integer);
             END IF;
             IF EXISTS (SELECT FROM tidegate.uncaptured_rows WHERE relation = captured AND NOT tried) THEN
                 problem := behind;
             END IF;
         END IF;
         IF problem IS NOT NULL THEN
-            NULL; -- this change waits too, to keep the order
+            NULL; -- this change waits
         ELSIF TG_OP = 'INSERT' THEN
             {inserted};
         ELSIF TG_OP = 'UPDATE' THEN
@@ -72,13 +81,16 @@ BEGIN
         BEGIN
             SELECT 'jsonb_object(ARRAY[' || string_agg(format('%L, r.%I::text', attname, attname), ', ') || '])' INTO row_json
               FROM pg_attribute WHERE attrelid = TG_RELID AND attnum > 0 AND NOT attisdropped;
-            EXECUTE 'INSERT INTO tidegate.uncaptured (relation, problem, event_type, old_row, new_row) SELECT $1, $2, $3, ' || CASE TG_OP
+            EXECUTE 'INSERT INTO tidegate.uncaptured (relation, problem, tried, event_type, old_row, new_row) SELECT $1, $2, $3, $4, ' || CASE TG_OP
                 WHEN 'INSERT' THEN 'NULL, ' || row_json || ' FROM new_rows AS r'
                 WHEN 'UPDATE' THEN 'o.whole, n.whole FROM (SELECT row_number() OVER () AS at, ' || row_json || ' AS whole FROM old_rows AS r) AS o
                                FULL JOIN (SELECT row_number() OVER () AS at, ' || row_json || ' AS whole FROM new_rows AS r) AS n USING (at) ORDER BY at'
                 WHEN 'DELETE' THEN row_json || ', NULL FROM old_rows AS r'
                 ELSE row_json || ', NULL FROM ' || truncated || ' AS r' END
-              USING captured, CASE WHEN temporary THEN 'temporary: ' ELSE '' END || problem, given_type;
+              USING captured, CASE WHEN temporary THEN 'temporary: ' ELSE '' END || problem, problem = {moving}, given_type;
+            IF problem = {moving} THEN
+                RETURN NULL;
+            END IF;
             GET DIAGNOSTICS written = ROW_COUNT;
             RAISE WARNING 'tidegate: % changes of %.% wait in tidegate.uncaptured: %', written, TG_TABLE_SCHEMA, TG_TABLE_NAME, problem
                 USING HINT = 'The bridge retries them. If they stay, remove the cause, then run tidegate migrate capture again.';
@@ -103,7 +115,7 @@ BEGIN
         last_fired := set_config(last_fired, statement || TG_OP, true);
     ELSIF TG_OP = 'INSERT' AND current_setting(last_fired) = statement || 'INSERT' THEN
         RETURN NULL;
-    ELSIF NOT row_security_active(TG_RELID) THEN
+    ELSIF NOT row_security_active(captured) THEN
         last_fired := set_config(last_fired, statement, true);
         BEGIN
             IF TG_RELID = to_regclass({table}) THEN -- these plans are kept, unlike that of the corrections

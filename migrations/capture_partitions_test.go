@@ -63,6 +63,51 @@ func TestADetachedPartitionIsATableOfItsOwn(t *testing.T) {
 	c.want(c.events(), "created 1 {\"own\": 1}\ncreated 2 {\"id\": 2}")
 }
 
+func TestRowsThatMoveFromTheDefaultPartitionAreNotRemoved(t *testing.T) {
+	c, parts := newPartitionedCapture(t)
+	c.exec("CREATE TABLE others PARTITION OF parts DEFAULT", "INSERT INTO parts VALUES (2), (3), (4)", "TRUNCATE outbox")
+	c.create(parts)
+	c.exec(`CREATE TABLE parts_2 (LIKE parts); WITH moved AS (DELETE FROM others RETURNING *) INSERT INTO parts_2 SELECT * FROM moved WHERE id = 2;
+		ALTER TABLE parts ATTACH PARTITION parts_2 FOR VALUES IN (2)`, "INSERT INTO parts VALUES (4)")
+	if n, err := capture.Retry(t.Context(), c.conn); n != 2 || err != nil {
+		t.Fatal(n, err)
+	}
+	c.want(c.events(), "removed 4 {\"id\": 4}\ncreated 4 {\"id\": 4}\nremoved 3 {\"id\": 3}")
+}
+
+func TestATruncateReadsThePartitionsWhoseTriggersWriteNothing(t *testing.T) {
+	for name, sql := range map[string]string{
+		"of another table": `ALTER TABLE parts DETACH PARTITION parts_1; ALTER TABLE archive ATTACH PARTITION parts_1 FOR VALUES IN (1); TRUNCATE archive`,
+		"not for replicas": `ALTER TABLE parts ENABLE ALWAYS TRIGGER tidegate_capture_truncate; SET LOCAL session_replication_role = replica; TRUNCATE parts`,
+	} {
+		t.Run(name, func(t *testing.T) {
+			c, _ := newPartitionedCapture(t)
+			c.exec("CREATE TABLE archive (id int PRIMARY KEY) PARTITION BY LIST (id)", "INSERT INTO parts VALUES (1)", "TRUNCATE outbox")
+			c.create(migrations.Capture{Table: "archive", Columns: []string{"id"}})
+			c.exec(sql)
+			c.want(c.events(), "removed 1 {\"id\": 1}")
+		})
+	}
+}
+
+func TestAPartitionMayHaveAnotherOwner(t *testing.T) {
+	c := newCaptureTest(t)
+	owner := testkit.SharedPostgres(t).Owner(t, c.url)
+	role := testkit.Value[string](t, owner, "SELECT current_user::text")
+	testkit.Exec(t, owner, "CREATE TABLE parts (id int PRIMARY KEY) PARTITION BY LIST (id)")
+	c.exec("GRANT INSERT ON outbox TO "+role, "CREATE TABLE theirs PARTITION OF parts FOR VALUES IN (1)")
+	parts := migrations.Capture{Table: "parts", Columns: []string{"id"}}
+	c.create(parts)
+	c.exec("INSERT INTO theirs VALUES (1)", "TRUNCATE parts")
+	c.want(c.events(), "created 1 {\"id\": 1}\nremoved 1 {\"id\": 1}")
+
+	c.exec("CREATE TABLE later PARTITION OF parts FOR VALUES IN (2)")
+	_, err := parts.ExtendToPartitions(t.Context(), owner)
+	if refused, is := errors.AsType[*migrations.CaptureError](err); !is || !strings.Contains(refused.Hint, "ALTER TABLE public.later OWNER TO") {
+		t.Fatal(err)
+	}
+}
+
 func TestForcedRowSecurityHidesNoTruncateUnnoticed(t *testing.T) {
 	c := newCaptureTest(t)
 	owner := testkit.SharedPostgres(t).Owner(t, c.url)

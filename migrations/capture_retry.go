@@ -16,6 +16,10 @@ var (
 	writeSQL string
 )
 
+// moving is the problem of rows that were deleted from a default partition. They hold up no later change, because each gets its event only
+// if the table lacks its key at the retry.
+const moving = "'it has left the default partition, perhaps for a new one; the bridge looks again'"
+
 // waitingEvents returns the statement that writes the events of a waiting change w, and the columns that it reads.
 func (s *captureScript) waitingEvents() (sql string, columns []string) {
 	sql = s.events(source{"", "w.relation", "(SELECT w.old_row AS whole WHERE w.old_row IS NOT NULL)", "(SELECT w.new_row AS whole WHERE w.new_row IS NOT NULL)", waited},
@@ -35,9 +39,19 @@ func (s *captureScript) fillWaiting(block string) string {
 	for _, name := range columns {
 		names, types = append(names, pgquote.Literal(name)), append(types, pgquote.Literal(s.table.column(name).Type))
 	}
-	return strings.NewReplacer("{waits}", s.table.waitingCondition(), "{names}", strings.Join(names, ", "), "{types}", strings.Join(types, ", "),
+	return strings.NewReplacer("{moving}", moving, "{remains}", s.hasOldKey(s.table.ident()), "{waits}", s.table.waitingCondition(), "{names}", strings.Join(names, ", "), "{types}", strings.Join(types, ", "),
 		"{events}", events, "{function}", pgquote.Literal(s.table.functionName()+"()"),
 	).Replace(strings.Replace(block, "{write}\n", writeSQL, 1))
+}
+
+// hasOldKey returns the condition that some rows have the key that a waiting change w had before.
+func (s *captureScript) hasOldKey(rows string) string {
+	var match []string
+	for _, name := range s.table.key() {
+		c := s.table.column(name)
+		match = append(match, direct(name)+" "+c.Equals+" (w.old_row ->> "+pgquote.Literal(name)+")::"+c.Type)
+	}
+	return "EXISTS (SELECT FROM " + rows + " AS r WHERE " + strings.Join(match, " AND ") + ")"
 }
 
 // createRetry returns the SQL for the function that triggers and bridge call to write waiting changes. It overloads the name of the trigger
@@ -102,7 +116,7 @@ func (s *captureScript) corrections() string {
 		pgquote.Literal("INSERT INTO " + uncaptured + " (relation, problem, event_type, old_row, new_row) SELECT $1, $2, $3, told.whole, actual.whole FROM (SELECT DISTINCT ON (" + key + ") * FROM ("),
 		"concat_ws(' UNION ALL ', " + side("INSERT", "0 AS at, NULL::jsonb AS whole FROM old_rows AS r") + ", " +
 			side("DELETE", "row_number() OVER () AS at, "+whole+" FROM new_rows AS r") + ")",
-		pgquote.Literal(") AS u ORDER BY "+key+", at DESC) AS told LEFT JOIN LATERAL (SELECT "+whole+" FROM ") + " || TG_RELID::regclass",
+		pgquote.Literal(") AS u ORDER BY "+key+", at DESC) AS told LEFT JOIN LATERAL (SELECT "+whole+" FROM ") + " || captured",
 		pgquote.Literal(" AS r WHERE " + strings.Join(match, " AND ") + " AND age(r.xmin) <= 0 LIMIT 1) AS actual ON true WHERE told.whole IS DISTINCT FROM actual.whole"),
 	}, "\n                 || ")
 }

@@ -15,7 +15,7 @@ BEGIN
     IF FOUND THEN -- a cast to the former type could change the value
         RAISE EXCEPTION 'the type of column % has changed', missing;
     END IF;
-    FOR w IN SELECT * FROM tidegate.uncaptured WHERE relation = ANY (tables) AND NOT tried ORDER BY seq LIMIT $1 LOOP
+    FOR w IN SELECT * FROM tidegate.uncaptured WHERE relation = ANY (tables) AND (NOT tried OR problem = {moving}) ORDER BY tried, seq LIMIT $1 LOOP
         PERFORM FROM tidegate.uncaptured WHERE seq = w.seq FOR UPDATE NOWAIT; -- fails while another session retries
         CONTINUE WHEN NOT FOUND;
         {write}

@@ -221,20 +221,28 @@ func direct(name string) string { return "r." + pgquote.Ident(name) }
 // both sides, and the join on false makes the absent side NULL.
 func (s *captureScript) create() string {
 	// A TRUNCATE also fires the triggers of partitions that have them, and those of tables that inherit. The result is NULL if there is
-	// no row to read, which row security then cannot hide.
+	// no row to read, which row security then cannot hide. A partition of another owner may be readable only through the table.
 	truncated := "CASE WHEN pg_relation_size(TG_RELID) > 0 THEN 'ONLY ' || TG_RELID::regclass END"
+	mayHaveMoved := "false"
 	if s.table.kind == "p" {
+		mayHaveMoved = "TG_OP = 'INSERT'"
 		truncated = `(
-            SELECT format('(SELECT * FROM %s WHERE tableoid = ANY (%L))', TG_RELID::regclass, array_agg(relid::oid)) FROM pg_partition_tree(TG_RELID)
+            SELECT format('(SELECT * FROM %s WHERE tableoid = ANY (%L))',
+                          CASE WHEN has_table_privilege(TG_RELID, 'SELECT') THEN TG_RELID::regclass ELSE captured END, array_agg(relid::oid))
+              FROM pg_partition_tree(TG_RELID)
              WHERE isleaf AND pg_relation_size(relid) > 0 AND relid NOT IN (
                 SELECT below.relid FROM pg_partition_tree(TG_RELID) AS part JOIN pg_trigger ON tgrelid = part.relid, pg_partition_tree(part.relid) AS below
-                 WHERE part.level > 0 AND tgname = TG_NAME AND tgenabled IN ('O', 'A'))
+                 WHERE part.level > 0 AND (tgname, tgfoid) IN (SELECT tgname, tgfoid FROM pg_trigger WHERE tgrelid = TG_RELID AND tgname = TG_NAME)
+                   AND tgenabled::text IN ('A', CASE current_setting('session_replication_role') WHEN 'replica' THEN 'R' ELSE 'O' END))
             HAVING count(*) > 0)`
 	}
 	body := strings.NewReplacer(
 		"{truncated_rows}", truncated,
 		"{revision}", strconv.Itoa(capture.Revision),
 		"{truncating}", capture.Truncating,
+		"{moving}", moving,
+		"{may_have_moved}", mayHaveMoved,
+		"{is_inserted}", s.hasOldKey("new_rows"),
 		"{table}", pgquote.Literal(s.table.ident()),
 		"{function}", s.table.functionName(),
 		"{look_for_differences}", s.lookForDifferences(),

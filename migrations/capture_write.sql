@@ -6,5 +6,9 @@ created := coalesce(CASE WHEN w.old_row IS NULL THEN w.event_type END, 'created'
             IF FOUND THEN -- it was written while the column had another name
                 RAISE EXCEPTION 'it has no column %', missing;
             END IF;
-            {events};
+            IF w.problem IS DISTINCT FROM {moving} THEN
+                {events};
+            ELSIF NOT {remains} THEN
+                {events};
+            END IF;
             DELETE FROM tidegate.uncaptured WHERE seq = w.seq;

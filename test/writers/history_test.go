@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/tidegate-cdc/tidegate/internal/pg/capture"
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
 
@@ -220,6 +221,11 @@ func (h *history) wantSame(query string) {
 // wantEventsGive applies the captured events of a table. None may create a row that exists, or remove one that does not.
 func (h *history) wantEventsGive(table string) {
 	h.t.Helper()
+	conn := testkit.Connect(h.t, h.ours.url)
+	defer conn.Close(h.t.Context())
+	if _, err := capture.Retry(h.t.Context(), conn); err != nil { // as a bridge does
+		h.t.Fatal(err)
+	}
 	const events = "SELECT ARRAY[event_type, aggregate_id, payload ->> 'state'] FROM outbox WHERE aggregate_type = $1 ORDER BY seq"
 	copied := map[string]string{}
 	for _, e := range testkit.Column[[]string](h.t, h.ours.url, events, table) {
