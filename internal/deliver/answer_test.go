@@ -72,11 +72,13 @@ func TestWebPageDoesNotFinishAnEvent(t *testing.T) {
 		refused: {
 			"<!doctype html><div id=root></div>", "\uFEFF\n<!-- built\ntoday -->\n<HTML lang=en>", `<?xml version="1.0"?><!DOCTYPE html PUBLIC "a">`,
 			"<script>location = '/login'</script>", "<h1>Sign in</h1><form></form>", "<br />\n<b>Deprecated</b>: a<br />\n<!doctype html>",
+			"<script>location = '/login'</script><p>Wait</p>", "<h1>Sign in</h1><script>a()</script><form></form>",
 		},
 		rejected: {phpException, "ok" + phpException, "\nParse error: syntax error in a.php"},
 		accepted: {
 			"", "ok", "<p>ok</p>", "<h1>OK</h1>", `<?xml version="1.0"?><header/>`, "<Response><Body>ok</Body></Response>",
 			`{"echo": "<html><br />\n<b>Fatal error</b>: a"}`, "<br />\n<b>Deprecated</b>: a<br />\nok", "stored <html>",
+			`<div>Saved</div><script src="/count.js"></script>`, "<p>ok</p><script>document.write('<form>')</script>",
 		},
 	} {
 		for _, body := range bodies {

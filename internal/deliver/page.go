@@ -30,10 +30,11 @@ func kindOf2xx(text string) kind {
 	return accepted
 }
 
-// isPage reports whether an answer is meant for a browser. A fragment such as <p>ok</p> is not, unless a document, a form or a script follows.
+// isPage reports whether an answer is meant for a browser. A fragment such as <p>ok</p> is not, unless a document or a form follows.
+// A script after it may only count the visit. One at the start can be a login's redirect.
 func isPage(text string) bool {
 	first := firstToken(text)
-	if beginsDocument(first) {
+	if beginsDocument(first) || opens(first, atom.Script) {
 		return true
 	}
 	if !beginsFragment(first) && !needsBrowser(first) {
@@ -50,7 +51,7 @@ func isPage(text string) bool {
 }
 
 func needsBrowser(t html.Token) bool {
-	return opens(t, atom.Form, atom.Script, atom.Noscript, atom.Iframe)
+	return opens(t, atom.Form, atom.Noscript, atom.Iframe)
 }
 
 // firstToken returns the first token of an answer that is neither a comment nor white space.
