@@ -95,7 +95,7 @@ func Keys() []Key {
 		{Path: "streams[].create", Default: "true", Doc: "Create the stream if it does not exist, and add missing subjects. Subjects are never removed, and the stream is never deleted."},
 		{Path: "streams[].subjects", Default: "[]", Doc: "" +
 			"The stream's subjects, such as `[shop.>]`. Required if a subject template begins with a placeholder. Default: derived from the templates."},
-		{Path: replicas, Doc: "Replicas of a stream that tidegate creates: 1 to 5. Default: 3 if the servers and the account have room for them, and otherwise 1."},
+		{Path: replicas, Doc: "Replicas of a stream that tidegate creates: 1 to 5. Default: 3 if the cluster and the account have room for all streams to have them, and otherwise 1."},
 		{Path: maxAge, Doc: "" +
 			"How long a stream that tidegate creates keeps messages, read or not. 0: no limit. Default: a new stream has no limit, and a stream " +
 			"that is created again after a loss gets the limit that was recorded for it."},
