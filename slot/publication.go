@@ -20,7 +20,15 @@ import (
 // With create, a missing publication is created. No slot may exist then, because a slot cannot decode with a
 // publication that is newer than its position. PostgreSQL 18 would leave out the rows in between without an error.
 func EnsurePublication(ctx context.Context, conn *pgx.Conn, name string, tables []string, create bool) (created bool, err error) {
-	return ensureYield(ctx, conn, name, tables, inserts, create, CreatePublicationSQL(name, tables))
+	created, err = ensureYield(ctx, conn, name, tables, inserts, false, CreatePublicationSQL(name, tables, false))
+	if !errors.Is(err, ErrPublicationMissing) {
+		return created, err
+	}
+	keyed, err := AreKeyed(ctx, conn, tables)
+	if err != nil {
+		return false, named("check the tables of publication "+name, classify(err, Config{Publication: name}))
+	}
+	return ensureYield(ctx, conn, name, tables, inserts, create, CreatePublicationSQL(name, tables, keyed))
 }
 
 // operations lists what a publication must send of its tables, in the syntax of CREATE PUBLICATION.
@@ -28,6 +36,7 @@ type operations string
 
 const (
 	inserts operations = "insert"
+	merged  operations = "insert, update"
 	changes operations = "insert, update, delete"
 )
 
@@ -63,10 +72,28 @@ func named(doing string, err error) error {
 // ErrPublicationMissing is wrapped by the DriftError of a missing publication.
 var ErrPublicationMissing = errors.New("no such publication")
 
-// CreatePublicationSQL returns the statement that creates the publication. It has inserts only, so that the
-// application's own updates and deletes need no replica identity. It publishes partitions under their root's name.
-func CreatePublicationSQL(name string, tables []string) string {
+// CreatePublicationSQL returns the statement that creates the publication. It publishes partitions under their root's name. It has updates
+// only if the tables are keyed, because the application's updates would fail without a replica identity.
+func CreatePublicationSQL(name string, tables []string, keyed bool) string {
+	if keyed {
+		return createSQL(name, tables, merged)
+	}
 	return createSQL(name, tables, inserts)
+}
+
+// KeyedSQL returns the condition that there are tables, and that each has a primary key as its replica identity. New partitions then get one
+// too. A generated column does not count, because PostgreSQL 18 would not publish it. tables is an SQL expression: a text[] of quoted names.
+func KeyedSQL(tables string) string {
+	return `coalesce((SELECT bool_and(EXISTS (SELECT FROM pg_index i JOIN pg_class c ON c.oid = indrelid
+        WHERE indrelid = t.id AND indisprimary AND indimmediate AND indisvalid AND relreplident = 'd'
+          AND NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = t.id AND attnum = ANY (indkey) AND attgenerated <> '')))
+      FROM unnest(` + tables + `) AS name, LATERAL (` + pgcatalog.Parts("to_regclass(name)") + `) t), false)`
+}
+
+// AreKeyed evaluates KeyedSQL.
+func AreKeyed(ctx context.Context, conn *pgx.Conn, tables []string) (keyed bool, err error) {
+	err = conn.QueryRow(ctx, "SELECT "+KeyedSQL("$1::text[]"), quoteTables(tables)).Scan(&keyed)
+	return keyed, err
 }
 
 func createSQL(name string, tables []string, publish operations) string {

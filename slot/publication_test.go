@@ -14,13 +14,13 @@ func ensure(t testing.TB, c Config, create bool) (bool, error) {
 	return EnsurePublication(t.Context(), testkit.Connect(t, c.URL), c.Publication, c.Tables, create)
 }
 
-func TestPublicationIsCreatedOnceForInsertsOnly(t *testing.T) {
+func TestPublicationIsCreatedOnceForInsertsAndUpdates(t *testing.T) {
 	c := newConfig(t, testkit.SharedPostgres(t))
 	if created, err := ensure(t, c, true); created || err != nil {
 		t.Fatalf("created again: %v, %v", created, err)
 	}
 	kind := testkit.Value[string](t, c.URL, `SELECT concat_ws(',', pubinsert, pubupdate, pubdelete, pubtruncate, pubviaroot) FROM pg_publication`)
-	if kind != "t,f,f,f,t" {
+	if kind != "t,t,f,f,t" {
 		t.Fatalf("insert,update,delete,truncate,via root: %s", kind)
 	}
 	c.Publication = `we"ird, name`
@@ -67,7 +67,7 @@ func TestIncompletePublicationIsDriftWithAWorkingFix(t *testing.T) {
 		}
 		fix := drift.Fix
 		if dropped {
-			fix = CreatePublicationSQL(c.Publication, c.Tables)
+			fix = CreatePublicationSQL(c.Publication, c.Tables, false)
 		}
 		if !strings.HasPrefix(drift.Fix, fix) {
 			t.Errorf("%s: the fix is %q", name, drift.Fix)

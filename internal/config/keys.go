@@ -85,7 +85,7 @@ func Keys() []Key {
 		{Path: "slot.heartbeat_interval", Default: "10s", Doc: "" +
 			"How often the bridge writes a heartbeat into the WAL, a logical message, to measure the delay of the slot (PostgreSQL 14 and later). 0: " +
 			"never. The slot advances on an idle database even without heartbeats."},
-		{Path: "slot.verify_interval", Default: "30s", Doc: "How often the bridge compares new outbox rows with their stream. 0: never, and it does not look for rows that their own transaction has updated either."},
+		{Path: "slot.verify_interval", Default: "30s", Doc: "How often the bridge compares new outbox rows with their stream. 0: never."},
 		{Path: "slot.on_lost", Default: "stop", Values: []string{"stop", "replay"}, Doc: "" +
 			"What to do when the server has invalidated the slot. `stop`: exit with code 4. `replay`: create a new slot of the same name, publish " +
 			"the rows that are missing from the streams, marked `Tidegate-Late: replay`, and continue, like `tidegate replay --missing --follow`. A " +

@@ -82,6 +82,14 @@ type serverPart struct {
 }
 
 func (n *needs) serverParts() (parts []serverPart) {
+	if len(n.ofOutboxes.tables) > 0 {
+		parts = append(parts, serverPart{
+			effect: []string{
+				"If it is new, and every outbox has a primary key, it has their updates too. These fail if a later migration drops that key.",
+				"An outbox without one that is added later then gets REPLICA IDENTITY FULL. That blocks reads and writes for a moment.",
+			},
+		})
+	}
 	if n.ofFeatures.name != "" {
 		parts = append(parts, serverPart{
 			effect: []string{

@@ -14,7 +14,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/retry"
 )
 
-// An operator may correct a parked row of an outbox with UPDATE. The slot does not send that, so a retry takes up to two turns:
+// An operator may correct a parked row of an outbox with UPDATE. The receiver ignores that, so a retry takes up to two turns:
 //
 //   - It tries the parked values, which are those that the application has committed.
 //   - If they cannot be published, and a command has asked for the retry, it reads the row from its table.
