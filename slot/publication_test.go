@@ -165,3 +165,23 @@ func TestARowFilterIsJudgedWhileItsTableIsLocked(t *testing.T) {
 		t.Errorf("the schema is published, so the filter does not apply: %v", err)
 	}
 }
+
+func TestTheFixThatAddsAnOutboxKeepsItsUpdatesWorking(t *testing.T) {
+	for create, afterwards := range map[string]string{
+		"CREATE TABLE other (id int)":                        "",
+		"CREATE TABLE other (id int) PARTITION BY LIST (id)": "CREATE TABLE part PARTITION OF other DEFAULT;",
+	} {
+		c := newConfig(t, testkit.SharedPostgres(t))
+		c.Tables = append(c.Tables, "public.other")
+		testkit.Exec(t, c.URL, create)
+		_, err := ensure(t, c, false)
+		drift, is := errors.AsType[*DriftError](err)
+		if !is {
+			t.Fatal(err)
+		}
+		testkit.Exec(t, c.URL, drift.Fix+";"+afterwards+"INSERT INTO other VALUES (1); UPDATE other SET id = 2")
+		if _, err := ensure(t, c, false); err != nil {
+			t.Error(err)
+		}
+	}
+}

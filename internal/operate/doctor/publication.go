@@ -164,14 +164,12 @@ func (f *Facts) insertsFinding(ctx context.Context, table string) Finding {
 // rows. It could not if the publication has those operations, and the outbox or one of its partitions has no replica identity.
 func (f *Facts) sparingUpdates(ctx context.Context, table string, fix []Step) []Step {
 	_, isPublished := f.publication.tables[table]
-	needsIdentity := f.publication.update || f.publication.delete
-	if isPublished || !needsIdentity {
+	if isPublished || !f.publication.delete { // the fix considers a publication of inserts and updates itself
 		return fix
 	}
 
 	var identified bool
-	query := "SELECT NOT EXISTS (" + slot.UnidentifiedSQL("NULL", "ARRAY[$1::text]") + ") AND " +
-		"((SELECT relkind <> 'p' FROM pg_class WHERE oid = to_regclass($1)) OR " + slot.KeyedSQL("ARRAY[$1::text]") + ")"
+	query := "SELECT NOT EXISTS (" + slot.UnidentifiedSQL("NULL", "ARRAY[$1::text]") + ")"
 	if err := f.sql.QueryRow(ctx, query, pgquote.Table(table)).Scan(&identified); err == nil && identified {
 		return fix
 	}

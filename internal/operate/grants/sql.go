@@ -243,12 +243,11 @@ BEGIN
     ELSIF NOT EXISTS (SELECT FROM pg_publication_tables WHERE pubname = %[1]s AND (schemaname, tablename) =
          (SELECT nspname, relname FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE c.oid = wanted))
        AND NOT EXISTS (SELECT FROM pg_publication_rel r JOIN pg_publication p ON p.oid = r.prpubid WHERE p.pubname = %[1]s AND r.prrelid = wanted) THEN
-      IF (SELECT pubupdate AND NOT pubdelete FROM pg_publication WHERE pubname = %[1]s) AND EXISTS (%[6]s) AND %[7]s THEN
+      IF %[8]s AND %[7]s THEN
         SET LOCAL lock_timeout = '2s';
         EXECUTE format('ALTER TABLE %%s REPLICA IDENTITY FULL', wanted);
       END IF;
-      IF (SELECT pubupdate OR pubdelete FROM pg_publication WHERE pubname = %[1]s) AND EXISTS (%[6]s)
-         OR (SELECT pubupdate AND NOT pubdelete FROM pg_publication WHERE pubname = %[1]s) AND %[8]s THEN
+      IF (SELECT pubupdate OR pubdelete FROM pg_publication WHERE pubname = %[1]s) AND EXISTS (%[6]s) OR %[8]s THEN
         RAISE WARNING '%% is not added: it has no replica identity, so in publication %% its updates and deletes would fail', wanted, %[1]s
           USING HINT = 'tidegate doctor shows the fix.';
       ELSE
@@ -257,18 +256,9 @@ BEGIN
     END IF;
   END LOOP;%[4]s
 END`, pgquote.Literal(p.name), p.create, each(p.tables, tableLiteral), then,
-		pgcatalog.Excepted("p", "wanted"), slot.UnidentifiedSQL("NULL", "ARRAY[wanted::text]"), mayBeFull, partitionsLackKeys)
+		pgcatalog.Excepted("p", "wanted"), slot.UnidentifiedSQL("NULL", "ARRAY[wanted::text]"), slot.MayBeFullSQL("wanted"),
+		slot.BreaksUpdatesSQL(pgquote.Literal(p.name), "wanted"))
 }
-
-// partitionsLackKeys is the condition that the table wanted gives a new partition no replica identity.
-const partitionsLackKeys = `EXISTS (SELECT FROM pg_class c WHERE oid = wanted AND relkind = 'p'
-          AND NOT EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisprimary))`
-
-// mayBeFull is the condition that REPLICA IDENTITY FULL keeps the updates of the table wanted working. A new partition would not inherit it,
-// and PostgreSQL 18 demands that generated columns are published.
-var mayBeFull = `EXISTS (SELECT FROM pg_class WHERE oid = wanted AND relkind = 'r' AND NOT relhassubclass)
-        AND NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = wanted AND attgenerated <> '')
-        AND ` + pgcatalog.NotFull("wanted") + ` IS NULL`
 
 func (s *script) monitoring() {
 	s.section("4. With a slot and synchronous standbys, grant pg_monitor: without it, the bridge can let a commit return that no standby has.",
