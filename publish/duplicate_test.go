@@ -23,7 +23,7 @@ var comparedHeaders = []string{
 	"Tidegate-Null", "Tidegate-Marker", "Content-Type", "Schema-Version", "traceparent", "tracestate",
 	// These occur only in the bucket of parked rows.
 	"Tidegate-Parked", "Tidegate-Reason", "Tidegate-Table", "Tidegate-Key", "Tidegate-Run", "Tidegate-Aggregate", "Tidegate-Hash", "Tidegate-Place",
-	"Tidegate-Long-Id",
+	"Tidegate-Long-Id", "Tidegate-Lacks-Feature",
 	"Tidegate-Remapped", "Tidegate-Unmapped", "Tidegate-Has-Left", "Tidegate-Queue", "Tidegate-Parts", "Tidegate-Parked-At", "Tidegate-Row-Committed-At",
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/bucket"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/retry"
 )
@@ -36,9 +37,9 @@ var (
 )
 
 // needsCorrection reports whether a row is to be read from its outbox, because r, which has its parked values, cannot be published. An
-// outbox that does not fit the configuration is no fault of these values.
+// outbox that does not fit the configuration, or lacks its feature table, is no fault of these values.
 func (p *parkedRow) needsCorrection(r *inflight.Row) bool {
-	isOwnFault := r.Unpublishable != nil && !errorpolicy.IsSchema(r.Unpublishable)
+	isOwnFault := r.Unpublishable != nil && !errorpolicy.IsSchema(r.Unpublishable) && !instance.LacksFeature(r.Unpublishable)
 	isFirstTurn := p.fault == nil && !p.corrected
 	return isOwnFault && isFirstTurn && r.Outbox.Changes == nil && p.isCommanded()
 }
