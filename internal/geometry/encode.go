@@ -27,6 +27,7 @@ func Encode(f *Feature, ewkb []byte, o Options) error {
 	case status != StatusOK:
 		f.Status = status
 	case f.shape.wellFormed():
+		f.shape.dropUnknownHeights()
 		f.publish(o)
 	}
 	return nil

@@ -24,7 +24,7 @@ const (
 
 	StatusOmittedTooLarge    Status = "omitted_too_large"
 	StatusUnsupported        Status = "unsupported"
-	StatusInvalidCoordinates Status = "invalid_coordinates" // not finite, or not on Earth
+	StatusInvalidCoordinates Status = "invalid_coordinates" // a longitude or latitude is not finite, or not on Earth
 )
 
 // PointMode selects the point by which a feature is routed.

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/internal/geometry"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
 )
 
 // Result columns, in the order of both statements.
@@ -49,6 +50,7 @@ func (t *Table) sql(postgis, source string, checkValidity bool) string {
 	return strings.NewReplacer(
 		"{source}", source, "{gis}", postgis, "{spent}", spentBytes, "{maxLines}", strconv.FormatInt(t.maxLines(), 10),
 		"{assume}", strconv.Itoa(t.AssumeSRID), "{max}", strconv.Itoa(t.maxBytes()), "{point}", point, "{valid}", valid,
+		"{known}", pgcatalog.WithKnownHeights(postgis+".", "wanted"),
 	).Replace(`
 SELECT ord, CASE WHEN ord = 1 THEN pg_catalog.pg_current_snapshot()::text END,
        found, version, stored, big, valid, CASE WHEN NOT big THEN {gis}.ST_AsEWKB(geom) END,
@@ -63,7 +65,7 @@ SELECT ord, CASE WHEN ord = 1 THEN pg_catalog.pg_current_snapshot()::text END,
   FROM (SELECT ord, found, version, vals, stored, big, flat, {valid} AS valid,
                CASE WHEN srid = 4326 THEN {gis}.ST_SetSRID(wanted, 4326)
                     WHEN (SELECT true FROM {gis}.spatial_ref_sys AS r WHERE r.srid = flattened.srid)
-                    THEN {gis}.ST_Transform({gis}.ST_SetSRID(wanted, srid), 4326) END AS geom
+                    THEN {gis}.ST_Transform({gis}.ST_SetSRID({known}, srid), 4326) END AS geom
   FROM (SELECT *, CASE WHEN big THEN flat ELSE linear END AS wanted
   FROM (SELECT *, size > {max} OR {gis}.ST_MemSize(linear) > {maxLines} AS big,
                CASE WHEN kind NOT IN ('GEOMETRYCOLLECTION', 'POLYHEDRALSURFACE', 'TIN', 'TRIANGLE') THEN linear
