@@ -71,6 +71,8 @@ type Row struct {
 	// SQLState is set if PostgreSQL could read nothing of the feature, as when a view fails to compute one of its columns.
 	SQLState string
 
+	// geography is set if the edges of the feature are great circles.
+	geography bool
 	// postponed is set if the last round has ended before this row.
 	postponed bool
 	// json is the GeoJSON that Next has written last, even if the caller has taken it out of Feature.
