@@ -138,6 +138,7 @@ func TestWhenAStoredMessageHasTheContentOfARow(t *testing.T) {
 		{"another value of a header is another event", func(_ *Row, m *Message) { m.Header.Set("Tenant", "b") }, false},
 		{"a further header is another event", func(_ *Row, m *Message) { m.Header.Set("Region", "b") }, false},
 		{"the position may differ", func(_ *Row, m *Message) { m.Header.Set(event.HeaderPosition, "1") }, true},
+		{"an earlier release has published a credential", func(_ *Row, m *Message) { m.Header.Set("cookie", "b") }, true},
 		{"a header from a column that is updated may differ", func(r *Row, m *Message) {
 			r.VaryingHeaders = []event.HeaderField{{Name: "tenant"}}
 			m.Header.Set("Tenant", "b")
