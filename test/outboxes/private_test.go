@@ -58,3 +58,28 @@ func TestCredentialsOfARowReachNATSOnlyIfTheFileNamesThem(t *testing.T) {
 		}
 	}
 }
+
+func TestAColumnThatIsAddedLaterStaysPrivate(t *testing.T) {
+	for _, kind := range []string{"wal", "poll"} {
+		for layout, columns := range map[string]string{
+			"ours":     "aggregate_type text, aggregate_id text, event_type text, created_at timestamptz NOT NULL DEFAULT now()",
+			"Debezium": "aggregatetype text, aggregateid text, type text",
+		} {
+			t.Run(kind+"/"+layout, func(t *testing.T) {
+				t.Parallel()
+				s := newEmptySystem(t)
+				const row = "INSERT INTO outbox VALUES (gen_random_uuid(), DEFAULT, '{}', NULL, 'order', '1', 'Paid')"
+				testkit.Exec(t, s.url, "CREATE TABLE outbox (id uuid PRIMARY KEY, seq bigserial, payload jsonb, published_at timestamptz, "+columns+");"+row)
+				s.draft(kind)
+				testkit.Exec(t, s.url, `ALTER TABLE outbox ADD headers jsonb DEFAULT '{"X-Address": "a"}', ADD traceparent text DEFAULT '00-1-2-01',
+					ADD aggregate_version int DEFAULT 1`)
+				s.start()
+				for _, m := range s.messages(1) {
+					if m.Subject != "outbox.order.1" || m.Header.Get("X-Address")+m.Header.Get("traceparent")+m.Header.Get("Tidegate-Version") != "" {
+						t.Errorf("%s has the headers %v", m.Subject, m.Header)
+					}
+				}
+			})
+		}
+	}
+}

@@ -63,6 +63,8 @@ type Find struct {
 	filtered            string // describes the rows that have to wait, and that the key only leaves out
 	isEventStore        bool   // see looksLikeEventStore
 
+	// implied has keys that change no message today. The file gets those that Keys lacks.
+	implied map[string]any
 	// failures has those Notes that report an error of the search. The file does not get them.
 	failures []string
 }
@@ -119,6 +121,7 @@ func Outboxes(ctx context.Context, conn *pgx.Conn, schemas []string, named ...st
 		}
 		g.Own, _ = outboxsql.MadeByMigrate(ctx, conn, g.Table) // after an error it counts as the application's table
 		g.isEventStore = g.looksLikeEventStore()               // reads Own, which is false in all earlier steps
+		g.unmapAbsent()
 		finds = append(finds, g.Find)
 	}
 	slices.SortStableFunc(skipped, func(a, b Skipped) int { return strings.Compare(a.Table, b.Table) })
