@@ -63,6 +63,7 @@ type Find struct {
 	filtered            string // describes the rows that have to wait, and that the key only leaves out
 	isEventStore        bool   // see looksLikeEventStore
 
+	columnNames []string // of the table
 	// implied has keys that change no message today. The file gets those that Keys lacks.
 	implied map[string]any
 	// failures has those Notes that report an error of the search. The file does not get them.
@@ -154,6 +155,9 @@ func newGuess(ctx context.Context, conn *pgx.Conn, t *relation) *guess {
 	g.isUnique = func(columns ...string) bool {
 		unique, _ := outboxsql.IsUnique(ctx, conn, t.Name, columns) // if that is unknown, the order stays approximate
 		return unique
+	}
+	for _, c := range t.columns {
+		g.columnNames = append(g.columnNames, c.Name)
 	}
 	g.Streamed, g.Polled = t.streamed, t.polled
 	g.Published = t.streamed || t.polled

@@ -133,8 +133,7 @@ func summaryOf(t detect.Table) []string {
 		notes = append([]string{"Geometry: " + geometry + "."}, notes...)
 	}
 
-	columns, _ := t.Keys["columns"].([]string)
-	return []string{t.Name, strings.Join(t.Key, ", "), strconv.Itoa(len(columns)), identity, strings.Join(notes, " ")}
+	return []string{t.Name, strings.Join(t.Key, ", "), strconv.Itoa(len(t.Columns)), identity, strings.Join(notes, " ")}
 }
 
 // finishReport adds what follows from the complete draft.
