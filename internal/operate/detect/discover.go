@@ -50,6 +50,8 @@ type Find struct {
 	NotPolled string
 	// Numbering is the SQL that adds a column for the order of the rows; "" if it is not needed.
 	Numbering string
+	// Awaits is the SQL of the answers that were chosen. The keys fit the table only after it has run.
+	Awaits []string
 	// Waits describes the rows that must not be published when they are written; "" if the table has none.
 	Waits string
 	Due   string // the column that holds a row until its time
@@ -123,6 +125,7 @@ func Outboxes(ctx context.Context, conn *pgx.Conn, schemas []string, named ...st
 		g.Own, _ = outboxsql.MadeByMigrate(ctx, conn, g.Table) // after an error it counts as the application's table
 		g.isEventStore = g.looksLikeEventStore()               // reads Own, which is false in all earlier steps
 		g.unmapAbsent()
+		g.askAdditions(ctx, conn)
 		finds = append(finds, g.Find)
 	}
 	slices.SortStableFunc(skipped, func(a, b Skipped) int { return strings.Compare(a.Table, b.Table) })

@@ -114,7 +114,7 @@ func (f *Find) item() config.DraftItem {
 	keys := map[string]any{}
 	maps.Copy(keys, f.implied)
 	maps.Copy(keys, f.Keys)
-	item := config.DraftItem{Values: map[string]string{"table": f.Table}, Nested: keys, Notes: lasting, Questions: f.Questions}
+	item := config.DraftItem{Values: map[string]string{"table": f.Table}, Nested: keys, Notes: lasting, Questions: f.Questions, Awaits: f.Awaits}
 	if f.Kind != "event" {
 		item.Values["kind"] = f.Kind
 	}

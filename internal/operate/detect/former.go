@@ -57,9 +57,18 @@ func (f *Find) Keep(item config.FormerItem, sameKind bool) {
 	}
 	maps.Copy(f.Keys, keys)
 
-	f.Questions = slices.DeleteFunc(slices.Clone(f.Questions), func(q config.Question) bool {
-		return slices.ContainsFunc(slices.Collect(maps.Keys(keys)), func(key string) bool { return isBelow(key, q.Key) })
-	})
+	mayBeInUse := sameKind && item.Complete && note == ""
+	var open []config.Question
+	for _, q := range f.Questions {
+		switch unchanged, offersSQL := q.WithoutSQL(); {
+		case slices.ContainsFunc(slices.Collect(maps.Keys(keys)), func(key string) bool { return isBelow(key, q.Key) }):
+		case offersSQL && mayBeInUse:
+			f.Keys[q.Key] = unchanged.Value
+		default:
+			open = append(open, q)
+		}
+	}
+	f.Questions = open
 }
 
 // keptKeys returns the keys that a table has in the file that is overwritten, except columns. It notes those that no longer fit.

@@ -28,6 +28,9 @@ func (d *decision) next(denied bool) string {
 	if r.HasQuestions() {
 		edits += "choose an answer for each !choose in the file, then "
 	}
+	if slices.ContainsFunc(r.Outboxes, func(o Found) bool { return len(o.Awaits) > 0 }) {
+		edits += "run the SQL of your answers, then "
+	}
 	asksSnapshot := slices.ContainsFunc(r.Questions, func(q config.Question) bool { return q.Key == "slot.snapshot" })
 	if d.Draft.Values["slot.snapshot"] == "" && !asksSnapshot {
 		edits += "set slot.snapshot in the file, then "
