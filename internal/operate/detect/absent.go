@@ -11,7 +11,7 @@ import (
 // unmapAbsent sets g.implied, so that a column which the application adds later is not published only because it has a default name.
 // The columns for a feature's previous place are left to their names: they are added for tidegate's sake, and are in no message.
 // So are all columns of our own tables.
-func (g *guess) unmapAbsent() {
+func unmapAbsent(g *guess) {
 	if g.Own {
 		return
 	}

@@ -13,8 +13,8 @@ import (
 
 // askAdditions asks about the harms that only another column prevents. A question would stop a source that runs, so that gets a note, or the
 // warning of doctor. It runs after all keys are set.
-func (g *guess) askAdditions(ctx context.Context, conn *pgx.Conn) {
-	t, err := outboxsql.Open(ctx, conn, g.pollingSpec())
+func askAdditions(ctx context.Context, conn *pgx.Conn, g *guess) {
+	t, err := outboxsql.Open(ctx, conn, pollingSpec(g))
 	if err != nil {
 		g.noteFailure("Its order and its ids were not checked", err)
 		return
@@ -58,7 +58,7 @@ func (g *guess) askAdditions(ctx context.Context, conn *pgx.Conn) {
 }
 
 // pollingSpec returns as much of the polled outbox as decides its order and the keys of its rows.
-func (g *guess) pollingSpec() outboxsql.Spec {
+func pollingSpec(g *guess) outboxsql.Spec {
 	polled := g.For(true)
 	columns := event.Columns{ID: g.id.Name, Payload: g.id.Name}
 	if g.Keys["columns.created_at"] != "" {

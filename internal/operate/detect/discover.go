@@ -124,8 +124,8 @@ func Outboxes(ctx context.Context, conn *pgx.Conn, schemas []string, named ...st
 		}
 		g.Own, _ = outboxsql.MadeByMigrate(ctx, conn, g.Table) // after an error it counts as the application's table
 		g.isEventStore = g.looksLikeEventStore()               // reads Own, which is false in all earlier steps
-		g.unmapAbsent()
-		g.askAdditions(ctx, conn)
+		unmapAbsent(g)
+		askAdditions(ctx, conn, g)
 		finds = append(finds, g.Find)
 	}
 	slices.SortStableFunc(skipped, func(a, b Skipped) int { return strings.Compare(a.Table, b.Table) })

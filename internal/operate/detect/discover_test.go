@@ -39,7 +39,7 @@ func search(t *testing.T, conn *pgx.Conn, sql string, named ...string) ([]detect
 		t.Fatal(err)
 	}
 	for i := range finds {
-		finds[i].OfferNoColumn()
+		detect.OfferNoColumn(&finds[i])
 	}
 	return finds, skipped
 }

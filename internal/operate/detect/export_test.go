@@ -7,7 +7,7 @@ import (
 )
 
 // OfferNoColumn removes the questions whether to add a column, which package test/outboxes tests.
-func (f *Find) OfferNoColumn() {
+func OfferNoColumn(f *Find) {
 	offers := func(q config.Question) bool {
 		_, offersSQL := q.WithoutSQL()
 		return offersSQL

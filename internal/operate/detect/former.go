@@ -35,7 +35,7 @@ func fitting(item config.FormerItem, columns []string) (keys map[string]any, not
 
 // Keep gives the outbox the keys that it has in the file that is overwritten. They replace guesses, and answer questions.
 // Call it on the result of For. sameKind means that the source kind stays.
-func (f *Find) Keep(item config.FormerItem, sameKind bool) {
+func Keep(f *Find, item config.FormerItem, sameKind bool) {
 	if item.Kind != f.Kind {
 		return
 	}

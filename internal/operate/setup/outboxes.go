@@ -40,7 +40,7 @@ func (d *decision) chooseOutboxes() {
 	former := d.facts.Former
 	for i, outbox := range d.outboxes {
 		d.outboxes[i] = outbox.For(d.polls)
-		d.outboxes[i].Keep(former.Outboxes[outbox.Table], d.polls == (former.Kind == "poll"))
+		detect.Keep(&d.outboxes[i], former.Outboxes[outbox.Table], d.polls == (former.Kind == "poll"))
 	}
 }
 
