@@ -36,7 +36,7 @@ var effects = []struct {
 	{regexp.MustCompile(`ALTER COLUMN \S+ TYPE `), "the application gets the column in another type"},
 	{regexp.MustCompile(`\bREVOKE [A-Z]`), "an application that relies on this privilege loses it"},
 	{regexp.MustCompile(`ALTER ROLE .* BYPASSRLS`), "whoever uses this role then sees all rows, so the application must use another"},
-	{regexp.MustCompile(`CREATE CONSTRAINT TRIGGER`), "the constraint trigger costs an update for each insert, and TRUNCATE or ALTER TABLE fails in a transaction that has inserted into the table"},
+	{regexp.MustCompile(`CREATE CONSTRAINT TRIGGER`), "the constraint trigger costs each insert some time, and TRUNCATE or ALTER TABLE fails in a transaction that has inserted into the table"},
 	{regexp.MustCompile(`SET synchronous_standby_names`), "commits wait while the named standbys are down"},
 }
 
