@@ -63,6 +63,7 @@ type Find struct {
 	lacksAggregate      bool   // no column has the aggregate's type, or none its id
 	hasPositionTable    bool   // a note names the table in which its relay keeps its position
 	filtered            string // describes the rows that have to wait, and that the key only leaves out
+	followsFeatures     bool   // with a slot, it gets geometry: wal
 	isEventStore        bool   // see looksLikeEventStore
 
 	columnNames []string // of the table
@@ -126,6 +127,9 @@ func Outboxes(ctx context.Context, conn *pgx.Conn, schemas []string, named ...st
 		g.isEventStore = g.looksLikeEventStore()               // reads Own, which is false in all earlier steps
 		unmapAbsent(g)
 		askAdditions(ctx, conn, g)
+		if g.Kind == "feature" {
+			findPreviousPlace(ctx, conn, g, all)
+		}
 		finds = append(finds, g.Find)
 	}
 	slices.SortStableFunc(skipped, func(a, b Skipped) int { return strings.Compare(a.Table, b.Table) })

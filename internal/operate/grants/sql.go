@@ -212,6 +212,7 @@ BEGIN
       USING HINT = 'Give it a primary key, and run this again.';
   END IF;
 END`, slot.UnidentifiedSQL(pgquote.Literal(name), "ARRAY["+quoted+"]"), pgquote.Literal(name))
+	s.identifyFeatures("ARRAY[" + quoted + "]::regclass[]")
 	s.publish(s.ofFeatures, fmt.Sprintf(sendGenerated, pgquote.Literal(name), pgquote.Ident(name), pgcatalog.Generated("p"),
 		pgcatalog.FeaturesGenerated(pgquote.Literal(s.cfg.Slot.Publication), "SELECT unnest(ARRAY["+quoted+"]::regclass[])"),
 		pgcatalog.Held("p"), pgcatalog.Unidentified("t.id", pgcatalog.Generated("p"))))

@@ -7,6 +7,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
 	"github.com/tidegate-cdc/tidegate/internal/operate/grants"
 	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
 )
@@ -36,7 +37,8 @@ func (d *decision) next(denied bool) string {
 		edits += "set slot.snapshot in the file, then "
 	}
 
-	needsGrants := denied || d.polls || d.options.Role != "" || len(r.Tables) > 0
+	needsIdentity := len(r.Tables) > 0 || slices.ContainsFunc(d.outboxes, detect.MayFollowFeatures)
+	needsGrants := denied || d.polls || d.options.Role != "" || needsIdentity
 	if needsGrants {
 		return edits + d.grantsCommand(url)
 	}
