@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
-	"path/filepath"
 	"regexp"
 	"strconv"
 	"strings"
@@ -145,7 +144,6 @@ func (w *week) publishFirstEvents() {
 	if n := strings.Count(w.printed, "permission denied for table outbox"); n > 1 {
 		w.t.Errorf("init says %d times that it may not read the outbox", n)
 	}
-	testkit.AddNoColumn(w.t, filepath.Join(w.sh.dir, "tidegate.yaml"))
 	w.do(w.grants)
 	w.restrict()
 	if !w.SkipsDoctor {

@@ -106,14 +106,10 @@ func (f *farewell) depart(d departure) {
 		f.meetRename(d)
 	}
 	if d.way == featuresFirst {
-		// The outbox is still there, so its events must be parked with polling too.
+		// The outbox is still there, so its events must be published with polling too.
 		f.writeAll(1)
-		f.awaitParked(d.tenant)
+		f.awaitStored(f.due())
 		f.exec(f.application, f.dropSchema(d.tenant))
-	}
-	hasFeatures := f.drawn.geometry[d.tenant] != ""
-	if hasFeatures && d.way != outboxFirst {
-		f.discardUnplaced(d.tenant)
 	}
 	f.awaitOthers()
 	if d.way == outboxFirst {
@@ -121,9 +117,7 @@ func (f *farewell) depart(d departure) {
 		f.awaitOthers()
 	}
 
-	if hasFeatures {
-		f.discardUnplaced(d.tenant)
-	} else if d.parked {
+	if d.parked {
 		f.discardParked(d.tenant)
 	}
 	if d.unlists {
@@ -209,7 +203,7 @@ func (f *farewell) meetRename(d departure) {
 		if f.renamed != outbox {
 			held = f.writeRows(d.renamedTenant, 1)
 		}
-		f.awaitStored(slices.DeleteFunc(f.writeAll(1), func(r row) bool { return r.table == outbox || r.table == tableOf(d.tenant) }))
+		f.awaitStored(slices.DeleteFunc(f.writeAll(1), func(r row) bool { return r.table == outbox }))
 		f.awaitNamed(d.renamedTenant)
 		if len(f.stream.lacking(held)) < len(held) {
 			f.Fatalf("an event of %s is published while its features have another name", outbox)

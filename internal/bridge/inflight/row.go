@@ -301,18 +301,17 @@ func HasAggregate(r *Row) bool { return r.Event.AggregateID != nil && r.Event.Ag
 func (r *Row) HasLeft() bool { return r.Pub.First != nil && r.Pub.Begun }
 
 // Content returns the columns and values from which a parked row is published later. Without any, it is read from its table again.
-func (r *Row) Content() (columns []event.Column, values decoder.Tuple) {
+func (r *Row) Content() ([]event.Column, decoder.Tuple) {
 	switch {
 	case r.hasOmissions:
 		return nil, nil
 	case r.unmapped != nil:
-		columns, values = r.unmapped.columns, r.unmapped.values
+		return r.unmapped.columns, r.unmapped.values
 	case r.HasLeft():
-		columns, values = r.contentWithoutPrevious()
+		return r.contentWithoutPrevious()
 	default:
-		columns, values = r.Event.Row()
+		return r.Event.Row()
 	}
-	return columns, r.Event.WithoutCredentials(columns, values)
 }
 
 // contentWithoutPrevious leaves out where the feature was, so that a retry does not announce its departure again.

@@ -46,19 +46,18 @@ func (e *pollEnv) wantGeometries(want ...string) {
 	}
 }
 
-func TestADroppedFeatureTableIsKnownAfterARestart(t *testing.T) {
+func TestEventsOfADroppedFeatureTableArePublishedWithoutAGeometry(t *testing.T) {
 	t.Parallel()
 	e, config, b := withFeatures(t, "features")
+	testkit.Exec(t, e.URL, insertFeatureEvent+"DROP TABLE features CASCADE")
+	e.wantGeometries("ok", "missing")
 	noError(t, b.stop())
 
-	testkit.Exec(t, e.URL, insertFeatureEvent+"CREATE TABLE import AS TABLE features; GRANT SELECT ON import TO PUBLIC; DROP TABLE features CASCADE")
+	testkit.Exec(t, e.URL, insertFeatureEvent)
 	b = e.start(config)
+	e.wantGeometries("ok", "missing", "missing")
 	b.awaitRestriction("features public.feature_outbox", true)
-	b.awaitRestriction("parked", true)
 	b.awaitReady()
-
-	testkit.Exec(t, e.URL, "ALTER TABLE import RENAME TO features")
-	e.wantGeometries("ok", "ok")
 }
 
 func TestAFeatureTableThatIsNotDroppedStopsOnlyItsOutbox(t *testing.T) {

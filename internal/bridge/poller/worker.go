@@ -58,8 +58,7 @@ func (w *worker) open(ctx context.Context) error {
 		return err
 	}
 	if l := w.sender.lookup; l != nil {
-		l.YieldsToLocks = len(w.tables) > 1 && !w.res.ForCommand
-		w.sender.preparer.AwaitsTable = w.hasDroppedFeatures
+		l.IsDropped, l.YieldsToLocks = w.isDropped, len(w.tables) > 1 && !w.res.ForCommand
 	}
 	return errorpolicy.FromNATS(w.parked.load(ctx))
 }

@@ -65,13 +65,12 @@ func readNATS(ctx context.Context, flags *pflag.FlagSet) NATS {
 	}
 
 	if info, err := conn.JetStream().AccountInfo(ctx); err == nil {
-		account := natstier.Account{Info: info}
+		account := fitness.Account{Info: info}
 		servers := fitness.MostServers(conn)
-		plan := natstier.Plan(info, []natstier.Store{{Name: wanted.Name, Replicas: wanted.Replicas, Size: wanted.MaxBytes}}, servers)
-		_, tier := account.Tier(plan[wanted.Name])
+		_, tier := account.Tier(account.ReplicasFor(wanted.Replicas, wanted.MaxBytes, servers))
 		n.NeedsSize = tier.Limits.MaxBytesRequired
 		exceeded, _ := account.Reserve(natstier.SafeReplicas, wanted.MaxBytes)
-		n.AccountHasRoom = exceeded == natstier.NoLimit
+		n.AccountHasRoom = exceeded == fitness.NoLimit
 		if !natstier.Allows(info, 1) {
 			n.TierReplicas = natstier.Choose(info, servers == 1)
 		}

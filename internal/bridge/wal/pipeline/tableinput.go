@@ -7,7 +7,6 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
-	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/merge"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
 	"github.com/tidegate-cdc/tidegate/slot"
@@ -165,7 +164,6 @@ func (r *receiver) tableChanged(rel *decoder.Relation, m *decoder.Message, tooLa
 		return false
 	}
 
-	r.window.Count(merge.Size(m.Old) + merge.Size(m.New))
 	covered := r.isCovered(t)
 	origin := inflight.Origin{Position: r.at, CommittedAt: r.begin.CommitTime, XID: r.begin.XID}
 	r.at.Index++
@@ -203,24 +201,20 @@ func (r *receiver) tableChanged(rel *decoder.Relation, m *decoder.Message, tooLa
 			if r.copier != nil {
 				r.copier.Changed(t.outbox, r.begin.XID, &all[i])
 			}
-			r.addInOrder(r.pool.Row(inflight.ChangeRecord(t.outbox, all[i], origin)))
+			r.add(r.pool.Row(inflight.ChangeRecord(t.outbox, all[i], origin)))
 		}
 		origin.Position.Index++
 	}
 	return true
 }
 
-// Wanted returns the columns to read of a change above publish.max_row, or nil unless it is that of a published table, or an update of
-// an outbox.
-func (r *receiver) Wanted(e *slot.TooLargeError) (columns, key []int) {
-	t := r.counted(e.Relation)
+// Wanted returns the columns to read of a change above publish.max_row, or nil unless it is that of a published table.
+func (r *receiver) Wanted(rel *decoder.Relation) (columns, key []int) {
+	t := r.counted(rel)
 	if t == nil {
-		if b := r.bind(e.Relation); b.outbox != nil && e.Update {
-			return b.merged.Wanted()
-		}
 		return nil, nil
 	}
-	t.bind(e.Relation)
+	t.bind(rel)
 	if t.reader == nil {
 		return []int{}, nil // it still takes its positions
 	}
@@ -229,8 +223,7 @@ func (r *receiver) Wanted(e *slot.TooLargeError) (columns, key []int) {
 
 // HandlePart processes such a change. It is parked unless the wanted columns are complete.
 func (r *receiver) HandlePart(m *decoder.Message, e *slot.TooLargeError, complete bool) error {
-	b := r.bind(m.Relation)
-	if b.features != nil {
+	if b := r.bind(m.Relation); b.features != nil {
 		r.oversizedFeatureChange(b, e)
 	}
 	var tooLarge error
@@ -238,9 +231,7 @@ func (r *receiver) HandlePart(m *decoder.Message, e *slot.TooLargeError, complet
 		e.Prefix = nil // the error's text must not show an unpublished column
 		tooLarge = e
 	}
-	if !r.tableChanged(m.Relation, m, tooLarge) {
-		r.update(b, m, tooLarge)
-	}
+	r.tableChanged(m.Relation, m, tooLarge)
 	return nil
 }
 
