@@ -45,7 +45,7 @@ func TestMaintainWorksAfterTheFixOfDoctor(t *testing.T) {
 			if code, out := testkit.Binary(t).Run(t, time.Minute, call); code == 0 {
 				t.Fatalf("maintain needs no fix:\n%s", out)
 			} else if strings.Contains(out, "BYPASSRLS") != (name == "policy") {
-				t.Errorf("maintain gives the wrong advice:\n%s", out)
+				t.Errorf("maintain prints the wrong hint:\n%s", out)
 			}
 			for _, step := range s.find(s.runDoctor(), expected{check: "growth", level: doctor.Warn, seen: c.seen}).Fix {
 				s.apply(step)
