@@ -11,8 +11,8 @@ import (
 	"github.com/tidegate-cdc/tidegate/publish"
 )
 
-// beginFor is how long a start may spend on the first cuts.
-const beginFor = 2 * time.Second
+// beginFor is how long a start may spend on the first cuts. An outbox that has got none by then is not verified until the first round.
+const beginFor = 10 * time.Second
 
 // beginVerifying takes the first cuts of the verification. A timeout closes sql. cp is nil at a first start.
 func (s *Starter) beginVerifying(ctx context.Context, sql *pgx.Conn, cp *publish.Checkpoint, described source.Described) {
