@@ -11,6 +11,7 @@ import (
 	"maps"
 	"os"
 	"os/exec"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -114,14 +115,18 @@ func record(tests map[string]*test, e event, out, times io.Writer) {
 	}
 }
 
-// withReason repeats the first lines of a long output at its end. They say why the test has failed, and the logs of its servers follow them.
+// saidByTest matches a line of t.Error or t.Log.
+var saidByTest = regexp.MustCompile(`^\s*\w+_test\.go:\d+: `)
+
+// withReason repeats at the end of a long output what the test itself has said first, which the logs of its servers would hide.
 func withReason(name, output string) string {
 	const repeated, long = 10, 30
 	lines := slices.Collect(strings.Lines(output))
 	if len(lines) < long {
 		return output
 	}
-	return output + "The output of " + name + " began with:\n" + strings.Join(lines[:repeated], "")
+	lines = lines[max(0, slices.IndexFunc(lines, saidByTest.MatchString)):]
+	return output + name + " has said:\n" + strings.Join(lines[:min(repeated, len(lines))], "")
 }
 
 // parentOf returns the test that has started a subtest, or nil. A subtest's own name may have slashes.

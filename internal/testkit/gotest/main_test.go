@@ -37,10 +37,10 @@ func TestTheReasonOfAFailureIsRepeatedAfterLongLogs(t *testing.T) {
 	line := func(text string) string {
 		return `{"Action":"output","Package":"p","Test":"TestBad","Output":"` + text + `\n"}` + "\n"
 	}
-	events := line("why") + strings.Repeat(line("log"), 100) + `{"Action":"fail","Package":"p"}`
+	events := line("before") + line("  a_test.go:1: why") + strings.Repeat(line("log"), 100) + `{"Action":"fail","Package":"p"}`
 	var out, times strings.Builder
 	err := report(strings.NewReader(events), &out, &times, false)
-	want := strings.Repeat("log\n", 100) + "The output of TestBad began with:\nwhy\n" + strings.Repeat("log\n", 9)
+	want := strings.Repeat("log\n", 100) + "TestBad has said:\n  a_test.go:1: why\n" + strings.Repeat("log\n", 9)
 	if err != nil || !strings.HasSuffix(out.String(), want) {
 		t.Errorf("printed %q: %v", &out, err)
 	}
