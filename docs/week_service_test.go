@@ -95,7 +95,8 @@ const commonTables = `
 
 	CREATE TABLE features (id bigint PRIMARY KEY, geom geometry(Geometry, 4326), version int NOT NULL DEFAULT 1);
 	CREATE TABLE feature_outbox (id bigserial PRIMARY KEY, feature_id bigint NOT NULL, feature_version int NOT NULL, event_type text NOT NULL,
-		routing_key text NOT NULL, schema_version int NOT NULL DEFAULT 2, created_at timestamptz NOT NULL DEFAULT now(), published_at timestamptz);
+		routing_key text NOT NULL, previous_routing_key text,
+		schema_version int NOT NULL DEFAULT 2, created_at timestamptz NOT NULL DEFAULT now(), published_at timestamptz);
 	CREATE INDEX ON feature_outbox (id) WHERE published_at IS NULL`
 
 // partitionedOutbox replaces the outbox of commonTables. Its rows of 30 days have a partition of their own.

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"path/filepath"
 	"regexp"
 	"strconv"
 	"strings"
@@ -144,6 +145,7 @@ func (w *week) publishFirstEvents() {
 	if n := strings.Count(w.printed, "permission denied for table outbox"); n > 1 {
 		w.t.Errorf("init says %d times that it may not read the outbox", n)
 	}
+	testkit.AddNoColumn(w.t, filepath.Join(w.sh.dir, "tidegate.yaml"))
 	w.do(w.grants)
 	w.restrict()
 	if !w.SkipsDoctor {

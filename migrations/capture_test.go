@@ -612,3 +612,12 @@ func TestPrintedSQLDoesWhatCreateDoes(t *testing.T) {
 	c.exec(script, "INSERT INTO features (id) VALUES (1)")
 	c.want(c.features(), "")
 }
+
+func TestUnknownHeightKeepsThePlace(t *testing.T) {
+	c := newCaptureTest(t, "SELECT")
+	const same = `SELECT tidegate.previous_place(g) = tidegate.previous_place(ST_Force2D(g)) AND tidegate.place(g) = tidegate.place(ST_Force2D(g))
+		FROM (SELECT 'SRID=31467;LINESTRING Z(3500000 5200000 1, 3500100 5200000 NaN, 3500200 5200100 3)'::geometry) AS shape (g)`
+	if !query[bool](t, c.conn, same) {
+		t.Error("the place differs from that of the shape without heights")
+	}
+}

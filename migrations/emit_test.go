@@ -66,7 +66,7 @@ func TestEmitRefusesUnpublishableEvents(t *testing.T) {
 
 func TestUpCorrectsAReleasedEmit(t *testing.T) {
 	c := databaseAfter(t, released(t, "release0130"))
-	c.want(names(up(t, c.url, migrations.Options{}).Applied), "emit_headers")
+	c.want(names(up(t, c.url, migrations.Options{}).Applied), "place_in_degrees emit_headers")
 	c.want(states(t, c.url), allApplied)
 	const emit = `SELECT tidegate.emit('order', '1', 'a', '{}', schema_version => -2147483648, headers => jsonb_build_object('a', repeat('"', %d)))`
 	c.exec(fmt.Sprintf(emit, 32745))

@@ -74,7 +74,7 @@ func (m Migration) installedSQL() string {
 	case previousPlaceVersion:
 		return hasFunction("previous_place")
 	case degreesVersion:
-		return "NOT " + outdatedPlace + "\n    AND NOT " + capture.CrashingPlace
+		return "NOT " + outdatedPlace + "\n    AND NOT " + capture.CrashingPlace + "\n    AND NOT EXISTS (SELECT FROM pg_proc WHERE " + capture.LosesHeights + ")"
 	case emitHeadersVersion:
 		return "NOT " + outdatedEmit
 	}

@@ -87,7 +87,7 @@ const replaceable = "pg_has_role(proowner, 'USAGE') AND has_schema_privilege(pro
 // definitions go on working, and an application that migrates at its start is not stopped. In that case, it adds a notice to r.Kept.
 // An outdated function must exist.
 func (r *Result) mayReplacePlace(ctx context.Context, conn *pgx.Conn) (may bool, err error) {
-	query := "SELECT " + replaceable + ", proname::text, proowner::regrole::text FROM pg_proc WHERE " + capture.DumpsNested +
+	query := "SELECT " + replaceable + ", proname::text, proowner::regrole::text FROM pg_proc WHERE " + capture.DumpsNested + " OR " + capture.LosesHeights +
 		" OR pronamespace = to_regnamespace($1) AND proname = 'place' AND " + outdatedPlace + " ORDER BY 1, oid LIMIT 1"
 	var name, owner string
 	if err := conn.QueryRow(ctx, query, schema).Scan(&may, &name, &owner); err != nil {

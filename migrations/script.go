@@ -9,6 +9,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/pg/anonymous"
 	"github.com/tidegate-cdc/tidegate/internal/pg/capture"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 )
 
@@ -91,6 +92,8 @@ var (
 	placePrivilegesSQL string
 	//go:embed place_nested.sql
 	placeNestedSQL string
+	//go:embed place_heights.sql
+	placeHeightsSQL string
 )
 
 // sql returns the statements of the migration, without goose's marks. Anonymous roles get no privileges on what they create.
@@ -109,17 +112,21 @@ func (m Migration) sql() (string, error) {
 	case emitHeadersVersion: // it creates nothing
 		return gooseMark.ReplaceAllString(string(text), ""), nil
 	case previousPlaceVersion:
-		text = append(text, placePrivilegesSQL+flattenSQL(capture.DumpsNested+" AND proname = 'previous_place'")...)
+		text = append(text, placePrivilegesSQL+correctPlaceSQL(" AND proname = 'previous_place'")...)
 	case degreesVersion: // the file has the definition of 0.4.0, whose results are the same
 		replace := "DO " + pgquote.Dollar("place", " BEGIN IF "+outdatedPlace+" THEN\n"+placeSQL+"END IF; END ") + ";\n"
-		return replace + flattenSQL(capture.DumpsNested), nil
+		return replace + correctPlaceSQL(""), nil
 	}
 	return anonymous.RevokeNew(gooseMark.ReplaceAllString(string(text), "")), nil
 }
 
-// flattenSQL returns the statement that makes functions undo the nesting of collections. dumps is the condition for their rows of pg_proc.
-func flattenSQL(dumps string) string {
-	return strings.NewReplacer("{dumps}", dumps, "{replaceable}", replaceable).Replace(placeNestedSQL)
+// correctPlaceSQL returns the statements that make the functions undo the nesting of collections, and drop unknown heights. only continues
+// the condition for their rows of pg_proc.
+func correctPlaceSQL(only string) string {
+	return strings.NewReplacer(
+		"{dumps}", capture.DumpsNested+only, "{loses}", capture.LosesHeights+only, "{replaceable}", replaceable,
+		"{known}", pgcatalog.WithKnownHeights("postgis.", "whole"),
+	).Replace(placeNestedSQL + placeHeightsSQL)
 }
 
 var gooseMark = regexp.MustCompile(`(?m)^-- \+goose .*\n`)

@@ -186,7 +186,7 @@ SELECT announced, set_config('tidegate.announced', coalesce($2::text, concat_ws(
                        ARRAY[ST_SRID(geom), coalesce(ST_X(point), ST_XMin(geom) + width / 2), coalesce(ST_Y(point), ST_YMin(geom) + height / 2),
                              ST_XMin(geom), ST_YMin(geom), ST_XMax(geom), ST_YMax(geom)] END AS place,
               CASE WHEN $2::text IS NOT NULL AND width + height < 'Infinity' AND (width <= 180 OR ST_SRID(geom) <> 4326)
-                    AND EXISTS (SELECT FROM spatial_ref_sys AS known WHERE known.srid = ST_SRID(geom)) THEN ST_Transform(point, 4326) END AS degrees,
+                    AND EXISTS (SELECT FROM spatial_ref_sys AS known WHERE known.srid = ST_SRID(geom)) THEN ST_Transform(ST_Force2D(point), 4326) END AS degrees,
               ST_GeometryType(geom) = 'ST_Point' OR ST_SRID(geom) = 4326 AND ST_GeometryType(geom) ~ '^ST_(Multi)?(Point|LineString|Polygon)$'
                   AND width <= 180 AND ST_XMin(geom) >= -180 AND ST_XMax(geom) <= 180 AS plain
          FROM (SELECT *, ST_XMax(geom) - ST_XMin(geom) AS width, ST_YMax(geom) - ST_YMin(geom) AS height,

@@ -31,7 +31,8 @@ type Event struct {
 	SchemaVersion    int   // of the payload, published as the header Schema-Version; 0: 1
 
 	// Headers are added to the message. Names that begin with Nats- or Tidegate- are reserved. The bridge parks an event with
-	// a ce- header if its outbox has the format cloudevents.
+	// a ce- header if its outbox has the format cloudevents. It leaves out Authorization, Cookie, Proxy-Authorization and Set-Cookie,
+	// unless its configuration names them.
 	Headers map[string]string
 }
 

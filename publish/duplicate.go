@@ -126,6 +126,9 @@ func (r *Row) mayDiffer(header string) bool {
 	if strings.HasPrefix(header, "ce-") { // they come and go with a change of the format
 		return true
 	}
+	if event.IsCredential(header) { // releases up to 0.13.0 have published those of a row
+		return true
+	}
 	return varyingHeaders[header] || r.varies(header)
 }
 

@@ -23,7 +23,7 @@ var comparedHeaders = []string{
 	"Tidegate-Null", "Tidegate-Marker", "Content-Type", "Schema-Version", "traceparent", "tracestate",
 	// These occur only in the bucket of parked rows.
 	"Tidegate-Parked", "Tidegate-Reason", "Tidegate-Table", "Tidegate-Key", "Tidegate-Run", "Tidegate-Aggregate", "Tidegate-Hash", "Tidegate-Place",
-	"Tidegate-Long-Id",
+	"Tidegate-Long-Id", "Tidegate-Lacks-Feature",
 	"Tidegate-Remapped", "Tidegate-Unmapped", "Tidegate-Has-Left", "Tidegate-Queue", "Tidegate-Parts", "Tidegate-Parked-At", "Tidegate-Row-Committed-At",
 }
 
@@ -138,6 +138,7 @@ func TestWhenAStoredMessageHasTheContentOfARow(t *testing.T) {
 		{"another value of a header is another event", func(_ *Row, m *Message) { m.Header.Set("Tenant", "b") }, false},
 		{"a further header is another event", func(_ *Row, m *Message) { m.Header.Set("Region", "b") }, false},
 		{"the position may differ", func(_ *Row, m *Message) { m.Header.Set(event.HeaderPosition, "1") }, true},
+		{"an earlier release has published a credential", func(_ *Row, m *Message) { m.Header.Set("cookie", "b") }, true},
 		{"a header from a column that is updated may differ", func(r *Row, m *Message) {
 			r.VaryingHeaders = []event.HeaderField{{Name: "tenant"}}
 			m.Header.Set("Tenant", "b")

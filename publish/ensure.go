@@ -25,7 +25,7 @@ type StreamConfig struct {
 	Name string
 	// Create allows the bridge to create the stream if it does not exist, and to add missing subjects.
 	Create bool
-	// Replicas is 0 to choose the number: three if NATS has room for them.
+	// Replicas is 0 to choose the number: three if NATS has room for them, also for all of Config.Planned.
 	Replicas        int
 	MaxAge          time.Duration
 	DuplicateWindow time.Duration
@@ -125,8 +125,9 @@ func (c *Conn) makeStream(ctx context.Context, s StreamConfig, subjects []string
 	}
 	config := s.made(widen(nil, subjects...))
 	config.AllowDirect = c.BehindLeaf() // see getMsg
-	err := c.createFitting(ctx, s.Name, s.Replicas, s.MaxBytes, func(replicas int, size int64) error {
-		config.Replicas, config.MaxBytes = replicas, size
+	wanted := natstier.Store{Name: s.Name, Replicas: s.Replicas, Size: s.MaxBytes}
+	err := c.createFitting(ctx, wanted, func(replicas int, at *jetstream.Placement, size int64) error {
+		config.Replicas, config.Placement, config.MaxBytes = replicas, at, size
 		_, err := c.js.CreateStream(ctx, config)
 		return err
 	})

@@ -52,6 +52,35 @@ func TestChosenReplicasFitTheAccount(t *testing.T) {
 	wantReplicas(t, c, publish.StreamConfig{Name: "SINGLE"}, 1)
 }
 
+// Three replicas of either stream would fit, and would leave the other no room.
+func TestChosenReplicasLeaveRoomForAllStreams(t *testing.T) {
+	testkit.RealClock(t, "the elections of a cluster")
+	t.Parallel()
+	cluster := testkit.StartNATSCluster(t, testkit.NATSAccount("jetstream: {max_file: 100MB, max_mem: 10MB}"))
+	planned := []publish.StreamConfig{{Name: "A", Create: true, MaxBytes: 30 << 20}, {Name: "B", Create: true, MaxBytes: 30 << 20}, {Name: "C", Create: true}}
+	for _, s := range planned { // each with a connection of its own, as after a restart
+		wantReplicas(t, connectHosted(t, publish.Config{URL: cluster.Servers[0].URL(), Planned: planned}), s, 1)
+	}
+}
+
+// A supercluster would take another cluster for replicas that this one cannot hold.
+func TestChosenReplicasStayInTheClusterIfItsServersAreHidden(t *testing.T) {
+	testkit.RealClock(t, "the elections of a cluster")
+	t.Parallel()
+	servers := testkit.StartNATSCluster(t).Servers
+	all := servers[0].URL() + "," + servers[1].URL() + "," + servers[2].URL()
+	for name, url := range map[string]string{"HIDDEN": servers[0].URL(), "SEEN": all} {
+		c := connectHosted(t, publish.Config{URL: url})
+		wantReplicas(t, c, publish.StreamConfig{Name: name}, 3)
+		stream, err := c.JetStream().Stream(t.Context(), name)
+		succeed(t, err)
+		info := stream.CachedInfo()
+		if at := info.Config.Placement; (at != nil && at.Cluster == info.Cluster.Name) != (name == "HIDDEN") {
+			t.Errorf("stream %s has the placement %+v", name, at)
+		}
+	}
+}
+
 func TestASingleServerBehindALeafNodeGetsOneReplica(t *testing.T) {
 	t.Parallel()
 	h := testkit.StartHostedNATS(t)

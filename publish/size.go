@@ -3,7 +3,6 @@ package publish
 import (
 	"context"
 	"errors"
-	"fmt"
 
 	"github.com/nats-io/nats.go/jetstream"
 
@@ -29,36 +28,38 @@ func sizingOf(stream string) sizing {
 	return sizing{"streams[].max_bytes", 1 << 30, 4}
 }
 
+// creator creates a stream or a bucket. at may be nil.
+type creator func(replicas int, at *jetstream.Placement, size int64) error
+
 // createFitting calls create with a number of replicas and a size. It chooses each that is 0: see createReplicated and createSized.
-func (c *Conn) createFitting(ctx context.Context, stream string, replicas int, size int64, create func(replicas int, size int64) error) error {
-	return c.createReplicated(ctx, stream, replicas, func(replicas int) error {
-		return c.createSized(ctx, stream, replicas, size, func(size int64) error { return create(replicas, size) })
+func (c *Conn) createFitting(ctx context.Context, s natstier.Store, create creator) error {
+	return c.createReplicated(ctx, s, func(replicas int, at *jetstream.Placement) error {
+		s.Replicas = replicas
+		return c.createSized(ctx, s, func(size int64) error { return create(replicas, at, size) })
 	})
 }
 
-// createSized calls create with size. If the account refuses a stream without a size, it calls it again with one that fits.
-func (c *Conn) createSized(ctx context.Context, stream string, replicas int, size int64, create func(size int64) error) error {
-	if err := create(size); !hasCode(err, codeMaxBytesRequired) {
-		return c.explainTier(ctx, stream, replicas, err)
+// createSized calls create with the size of s. If the account refuses a stream without a size, it calls it again with one that leaves room for
+// the planned streams.
+func (c *Conn) createSized(ctx context.Context, s natstier.Store, create func(size int64) error) error {
+	if err := create(s.Size); !hasCode(err, codeMaxBytesRequired) {
+		return c.explainTier(ctx, s.Name, s.Replicas, err)
 	}
-	account, err := c.js.AccountInfo(ctx)
+	p, err := c.plan(ctx, s)
 	if err != nil {
-		return fmt.Errorf("read limits of the account: %w", err)
+		return err
 	}
-	tier, copies := account.Tier, int64(replicas)
-	if own, ok := account.Tiers[fmt.Sprint("R", replicas)]; ok { // a tier counts each stream once
-		tier, copies = own, 1
-	}
-	by := sizingOf(stream)
-	size = by.most
-	if limit := tier.Limits.MaxStore; limit > 0 {
+	_, tier := p.account.Tier(s.Replicas)
+	by := sizingOf(s.Name)
+	size := by.most
+	if tier.Limits.MaxStore > 0 {
 		const least = 64 << 10
-		size = min(size, max(least, (limit-int64(tier.ReservedStore))/copies/by.share))
+		size = min(size, max(least, p.account.Left(s.Replicas)/by.share))
 	}
 	if limit := tier.Limits.StoreMaxStreamBytes; limit > 0 {
 		size = min(size, limit)
 	}
-	c.log.Warn("the NATS account requires a size and none is configured: choosing one", "stream", stream, "max_bytes", size, "key", by.key)
+	c.log.Warn("the NATS account requires a size and none is configured: choosing one", "stream", s.Name, "max_bytes", size, "key", by.key)
 	return create(size)
 }
 
@@ -72,8 +73,7 @@ func (c *Conn) explainTier(ctx context.Context, stream string, replicas int, err
 	if unread != nil || natstier.Allows(account, replicas) {
 		return err
 	}
-	standsAlone := c.StandsAlone() && !c.BehindLeaf()
-	return &StreamError{Stream: stream, Reason: natstier.Lacks(replicas), Fix: natstier.Advice(account, standsAlone), Err: err}
+	return &StreamError{Stream: stream, Reason: natstier.Lacks(replicas), Fix: natstier.Advice(account, c.isOnlyServer()), Err: err}
 }
 
 // createBucket creates a KV bucket unless it exists, with at least the replicas of Config.Streams. A full bucket refuses writes.
@@ -87,8 +87,9 @@ func (c *Conn) createBucket(ctx context.Context, bucket jetstream.KeyValueConfig
 			bucket.Replicas = max(bucket.Replicas, info.config.Replicas)
 		}
 	}
-	err := c.createFitting(ctx, "KV_"+bucket.Bucket, bucket.Replicas, bucket.MaxBytes, func(replicas int, size int64) error {
-		bucket.Replicas, bucket.MaxBytes = replicas, size
+	wanted := natstier.Store{Name: "KV_" + bucket.Bucket, Replicas: bucket.Replicas, Size: bucket.MaxBytes}
+	err := c.createFitting(ctx, wanted, func(replicas int, at *jetstream.Placement, size int64) error {
+		bucket.Replicas, bucket.Placement, bucket.MaxBytes = replicas, at, size
 		_, err := c.js.CreateKeyValue(ctx, bucket)
 		return err
 	})

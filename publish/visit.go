@@ -3,6 +3,7 @@ package publish
 import (
 	"net"
 	"net/url"
+	"sync"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -37,4 +38,32 @@ func Visit(nc *nats.Conn, address string, timeout time.Duration) (*nats.Conn, er
 		options.TLSConfig.ServerName = first.Hostname()
 	}
 	return options.Connect()
+}
+
+// VisitAll connects to each address that nc knows. It returns the ids of the servers that run JetStream in the cluster of nc.
+func VisitAll(nc *nats.Conn) map[string]bool {
+	const timeout = 2 * time.Second
+	var mu sync.Mutex
+	var visits sync.WaitGroup
+	seen := map[string]bool{}
+
+	for _, address := range nc.Servers() {
+		visits.Go(func() {
+			other, err := Visit(nc, address, timeout)
+			if err != nil {
+				return
+			}
+			defer other.Close()
+
+			runs, _ := other.ConnectedServerJetStream()
+			if runs && other.ConnectedClusterName() == nc.ConnectedClusterName() {
+				mu.Lock()
+				defer mu.Unlock()
+				seen[other.ConnectedServerId()] = true
+			}
+		})
+	}
+
+	visits.Wait()
+	return seen
 }

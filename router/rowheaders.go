@@ -17,8 +17,8 @@ var reserved = []string{"nats-", "tidegate-"}
 // cloudPrefix begins the headers of CloudEvents. They are the bridge's own only if the outbox has that format.
 const cloudPrefix = "ce-"
 
-// rowHeaders adds the row's own headers, a JSON object, in their order. A value that is no string is JSON text, and null is left
-// out. A row may override traceparent, tracestate and Content-Type. Empty text, null and [] mean no headers. The text is validated first,
+// rowHeaders adds the row's own headers, a JSON object, in their order. A value that is no string is JSON text. Null and credentials are
+// left out. A row may override traceparent, tracestate and Content-Type. Empty text, null and [] mean no headers. The text is validated first,
 // so the parsing needs no checks of bounds.
 func (r *Route) rowHeaders(ev *event.Event) error {
 	rest := skipSpace(ev.Headers)
@@ -62,6 +62,9 @@ func (r *Route) rowHeaders(ev *event.Event) error {
 // addRowHeader adds one of the row's headers. r.fields[:own] are those of the bridge. If one of them has the name, in any case, it gets the
 // value, and keeps its place and spelling. checkRepeated does not see such a header, so its last value counts.
 func (r *Route) addRowHeader(ev *event.Event, own int, name, value []byte) error {
+	if event.IsCredential(string(name)) {
+		return nil
+	}
 	if bytes.IndexByte(name, '\\') >= 0 { // Symfony names headers after PHP classes
 		name = bytes.ReplaceAll(name, []byte(`\`), []byte("%5C"))
 	}

@@ -127,7 +127,7 @@ func TestGeneratedColumnNeverBreaksUpdates(t *testing.T) {
 			c.FeatureTables = []string{"public.features"}
 			testkit.Exec(t, c.URL, "CREATE TABLE features (id int PRIMARY KEY, v int); INSERT INTO features VALUES (1, 1);"+tc.before)
 			if tc.shared {
-				testkit.Exec(t, c.URL, "DROP PUBLICATION IF EXISTS "+pgquote.Ident(c.Publication)+";"+CreatePublicationSQL(c.Publication, nil)+";"+shared(c))
+				testkit.Exec(t, c.URL, "DROP PUBLICATION IF EXISTS "+pgquote.Ident(c.Publication)+";"+CreatePublicationSQL(c.Publication, nil, false)+";"+shared(c))
 			}
 			err := ensureFeatures(t, c, true)
 			if tc.refused != "" {

@@ -10,20 +10,19 @@ import (
 	"github.com/tidegate-cdc/tidegate/decoder"
 )
 
-// Insert is a row that a slot has yet to send. It is valid only during the call that receives it.
-type Insert struct {
-	Relation *decoder.Relation
-	// Values has the kind ValueUnchanged for the columns that were not read, because the row exceeds Config.MaxRow.
-	Values decoder.Tuple
+// Change is an insert or an update that a slot has yet to send. It is valid only during the call that receives it. An insert that
+// exceeds Config.MaxRow has the values of TooLargeError.Values, and such an update is left out.
+type Change struct {
+	*decoder.Message
 	// Commit is the LSN of its transaction's commit.
 	Commit decoder.LSN
 }
 
-// Peek passes to each the inserts of Config.Publication that the slot will send, up to at least an LSN that the server has reached. It confirms
+// Peek passes to each the changes of Config.Publication that the slot will send, up to at least an LSN that the server has reached. It confirms
 // nothing, and returns the slot's confirmed_flush_lsn once the slot is free again. It needs a walsender, and sql must be idle.
 //
 // The SQL functions that peek into a slot would first write its whole backlog to the database's disk.
-func Peek(ctx context.Context, c Config, sql *pgx.Conn, upto decoder.LSN, each func(Insert) error) (confirmed decoder.LSN, err error) {
+func Peek(ctx context.Context, c Config, sql *pgx.Conn, upto decoder.LSN, each func(Change) error) (confirmed decoder.LSN, err error) {
 	// A walsender reads only WAL that is flushed. On an idle server, this commit has it flushed soon.
 	if _, err := sql.Exec(ctx, "SELECT pg_current_xact_id()"); err != nil {
 		return 0, fmt.Errorf("read slot %s ahead: %w", c.Slot, err)
@@ -55,19 +54,19 @@ var errPeeked = errors.New("the slot was read far enough")
 // peeker is the Handler of Peek.
 type peeker struct {
 	upto   decoder.LSN
-	each   func(Insert) error
+	each   func(Change) error
 	commit decoder.LSN
 	// stop ends Stream.Run.
 	stop func()
 }
 
 func (p *peeker) Handle(m *decoder.Message, _ decoder.LSN) error {
-	switch m.Kind { //nolint:exhaustive // only inserts are events
+	switch m.Kind { //nolint:exhaustive // the others make no events
 	case decoder.KindBegin:
 		p.commit = m.Begin.FinalLSN
 		p.Idle(p.commit)
-	case decoder.KindInsert:
-		return p.each(Insert{m.Relation, m.New, p.commit})
+	case decoder.KindInsert, decoder.KindUpdate:
+		return p.each(Change{m, p.commit})
 	}
 	return nil
 }
@@ -76,11 +75,7 @@ func (p *peeker) Oversize(e *TooLargeError) error {
 	if e.Update {
 		return nil
 	}
-	values := make(decoder.Tuple, len(e.Relation.Columns))
-	for i := copy(values, e.Prefix); i < len(values); i++ {
-		values[i].Kind = decoder.ValueUnchanged
-	}
-	return p.each(Insert{e.Relation, values, p.commit})
+	return p.each(Change{&decoder.Message{Kind: decoder.KindInsert, Relation: e.Relation, New: e.Values()}, p.commit})
 }
 
 func (p *peeker) Idle(walEnd decoder.LSN) {

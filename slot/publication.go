@@ -20,7 +20,15 @@ import (
 // With create, a missing publication is created. No slot may exist then, because a slot cannot decode with a
 // publication that is newer than its position. PostgreSQL 18 would leave out the rows in between without an error.
 func EnsurePublication(ctx context.Context, conn *pgx.Conn, name string, tables []string, create bool) (created bool, err error) {
-	return ensureYield(ctx, conn, name, tables, inserts, create, CreatePublicationSQL(name, tables))
+	created, err = ensureYield(ctx, conn, name, tables, inserts, false, CreatePublicationSQL(name, tables, false))
+	if !errors.Is(err, ErrPublicationMissing) {
+		return created, err
+	}
+	keyed, err := AreKeyed(ctx, conn, tables)
+	if err != nil {
+		return false, named("check the tables of publication "+name, classify(err, Config{Publication: name}))
+	}
+	return ensureYield(ctx, conn, name, tables, inserts, create, CreatePublicationSQL(name, tables, keyed))
 }
 
 // operations lists what a publication must send of its tables, in the syntax of CREATE PUBLICATION.
@@ -28,6 +36,7 @@ type operations string
 
 const (
 	inserts operations = "insert"
+	merged  operations = "insert, update"
 	changes operations = "insert, update, delete"
 )
 
@@ -63,10 +72,48 @@ func named(doing string, err error) error {
 // ErrPublicationMissing is wrapped by the DriftError of a missing publication.
 var ErrPublicationMissing = errors.New("no such publication")
 
-// CreatePublicationSQL returns the statement that creates the publication. It has inserts only, so that the
-// application's own updates and deletes need no replica identity. It publishes partitions under their root's name.
-func CreatePublicationSQL(name string, tables []string) string {
+// CreatePublicationSQL returns the statement that creates the publication. It publishes partitions under their root's name. It has updates
+// only if the tables are keyed, because the application's updates would fail without a replica identity.
+func CreatePublicationSQL(name string, tables []string, keyed bool) string {
+	if keyed {
+		return createSQL(name, tables, merged)
+	}
 	return createSQL(name, tables, inserts)
+}
+
+// KeyedSQL returns the condition that there are tables, and that each has a primary key as its replica identity. New partitions then get one
+// too. A generated column does not count, because PostgreSQL 18 would not publish it. tables is an SQL expression: a text[] of quoted names.
+func KeyedSQL(tables string) string {
+	return `coalesce((SELECT bool_and(EXISTS (SELECT FROM pg_index i JOIN pg_class c ON c.oid = indrelid
+        WHERE indrelid = t.id AND indisprimary AND indimmediate AND indisvalid AND relreplident = 'd'
+          AND NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = t.id AND attnum = ANY (indkey) AND attgenerated <> '')))
+      FROM unnest(` + tables + `) AS name, LATERAL (` + pgcatalog.Parts("to_regclass(name)") + `) t), false)`
+}
+
+// BreaksUpdatesSQL returns the condition that the application's updates of a table, or of a new partition, would fail once a publication
+// of inserts and updates has it. The arguments are SQL expressions: a text, and a regclass.
+func BreaksUpdatesSQL(publication, table string) string {
+	return `(EXISTS (SELECT FROM pg_publication WHERE pubname = ` + publication + ` AND pubupdate AND NOT pubdelete)
+        AND NOT ` + KeyedSQL("ARRAY["+table+"::text]") + `
+        AND EXISTS (SELECT FROM pg_class WHERE oid = ` + table + `
+          AND (relkind = 'p' OR relhassubclass OR relreplident NOT IN ('f', 'i') OR ` + hasGenerated(table) + `)))`
+}
+
+// MayBeFullSQL returns the condition that REPLICA IDENTITY FULL keeps the updates of a table working. A new partition would not inherit it,
+// and PostgreSQL 18 demands that generated columns are published. table is a regclass.
+func MayBeFullSQL(table string) string {
+	return `(EXISTS (SELECT FROM pg_class WHERE oid = ` + table + ` AND relkind = 'r' AND NOT relhassubclass)
+        AND NOT ` + hasGenerated(table) + ` AND ` + pgcatalog.NotFull(table) + ` IS NULL)`
+}
+
+func hasGenerated(table string) string {
+	return `EXISTS (SELECT FROM pg_attribute WHERE attrelid = ` + table + ` AND attgenerated <> '')`
+}
+
+// AreKeyed evaluates KeyedSQL.
+func AreKeyed(ctx context.Context, conn *pgx.Conn, tables []string) (keyed bool, err error) {
+	err = conn.QueryRow(ctx, "SELECT "+KeyedSQL("$1::text[]"), quoteTables(tables)).Scan(&keyed)
+	return keyed, err
 }
 
 func createSQL(name string, tables []string, publish operations) string {
@@ -165,14 +212,16 @@ func checkExcepted(ctx context.Context, conn *pgx.Conn, name, table string, tabl
 // notPublished returns a *DriftError that says why the publication does not yield a table under its own name. root is the publication's
 // publish_via_partition_root. If the query fails, it returns that error, so the result is never nil.
 func notPublished(ctx context.Context, conn *pgx.Conn, name, table string, root bool) error {
-	const query = `SELECT c.relkind = 'p', EXISTS (SELECT FROM pg_publication_rel r JOIN pg_publication p ON p.oid = r.prpubid
+	const regclass = "$2::text::regclass"
+	query := `SELECT ` + BreaksUpdatesSQL("$1", regclass) + `, ` + MayBeFullSQL(regclass) + `,
+		c.relkind = 'p', EXISTS (SELECT FROM pg_publication_rel r JOIN pg_publication p ON p.oid = r.prpubid
 		WHERE p.pubname = $1 AND r.prrelid = c.oid),
 		ARRAY(SELECT (pg_identify_object('pg_class'::regclass, r.prrelid, 0)).identity FROM pg_publication_rel r JOIN pg_publication p ON p.oid = r.prpubid
 			WHERE p.pubname = $1 AND r.prrelid <> c.oid AND r.prrelid IN (SELECT relid FROM pg_partition_ancestors(c.oid)))
 		FROM pg_class c WHERE c.oid = $2::text::regclass`
-	var partitioned, held bool
+	var breaksUpdates, mayBeFull, partitioned, held bool
 	var parents []string
-	if err := conn.QueryRow(ctx, query, name, pgquote.Table(table)).Scan(&partitioned, &held, &parents); err != nil {
+	if err := conn.QueryRow(ctx, query, name, pgquote.Table(table)).Scan(&breaksUpdates, &mayBeFull, &partitioned, &held, &parents); err != nil {
 		return err
 	}
 
@@ -195,6 +244,14 @@ func notPublished(ctx context.Context, conn *pgx.Conn, name, table string, root 
 	if !addingSuffices {
 		e.Overwrites = true
 		e.Seen += " under that name"
+	}
+	switch {
+	case held || !breaksUpdates:
+	case mayBeFull:
+		e.Fix = "ALTER TABLE " + pgquote.Table(table) + " REPLICA IDENTITY FULL; " + e.Fix
+	default:
+		e.Overwrites = true
+		e.Fix = fmt.Sprintf("ALTER PUBLICATION %s SET (publish = '%s'); %s", pgquote.Ident(name), inserts, e.Fix)
 	}
 	return e
 }

@@ -14,13 +14,13 @@ func ensure(t testing.TB, c Config, create bool) (bool, error) {
 	return EnsurePublication(t.Context(), testkit.Connect(t, c.URL), c.Publication, c.Tables, create)
 }
 
-func TestPublicationIsCreatedOnceForInsertsOnly(t *testing.T) {
+func TestPublicationIsCreatedOnceForInsertsAndUpdates(t *testing.T) {
 	c := newConfig(t, testkit.SharedPostgres(t))
 	if created, err := ensure(t, c, true); created || err != nil {
 		t.Fatalf("created again: %v, %v", created, err)
 	}
 	kind := testkit.Value[string](t, c.URL, `SELECT concat_ws(',', pubinsert, pubupdate, pubdelete, pubtruncate, pubviaroot) FROM pg_publication`)
-	if kind != "t,f,f,f,t" {
+	if kind != "t,t,f,f,t" {
 		t.Fatalf("insert,update,delete,truncate,via root: %s", kind)
 	}
 	c.Publication = `we"ird, name`
@@ -67,7 +67,7 @@ func TestIncompletePublicationIsDriftWithAWorkingFix(t *testing.T) {
 		}
 		fix := drift.Fix
 		if dropped {
-			fix = CreatePublicationSQL(c.Publication, c.Tables)
+			fix = CreatePublicationSQL(c.Publication, c.Tables, false)
 		}
 		if !strings.HasPrefix(drift.Fix, fix) {
 			t.Errorf("%s: the fix is %q", name, drift.Fix)
@@ -163,5 +163,25 @@ func TestARowFilterIsJudgedWhileItsTableIsLocked(t *testing.T) {
 	testkit.Exec(t, c.URL, "ALTER PUBLICATION tidegate ADD TABLES IN SCHEMA public")
 	if _, err := ensure(t, c, false); err != nil {
 		t.Errorf("the schema is published, so the filter does not apply: %v", err)
+	}
+}
+
+func TestTheFixThatAddsAnOutboxKeepsItsUpdatesWorking(t *testing.T) {
+	for create, afterwards := range map[string]string{
+		"CREATE TABLE other (id int)":                        "",
+		"CREATE TABLE other (id int) PARTITION BY LIST (id)": "CREATE TABLE part PARTITION OF other DEFAULT;",
+	} {
+		c := newConfig(t, testkit.SharedPostgres(t))
+		c.Tables = append(c.Tables, "public.other")
+		testkit.Exec(t, c.URL, create)
+		_, err := ensure(t, c, false)
+		drift, is := errors.AsType[*DriftError](err)
+		if !is {
+			t.Fatal(err)
+		}
+		testkit.Exec(t, c.URL, drift.Fix+";"+afterwards+"INSERT INTO other VALUES (1); UPDATE other SET id = 2")
+		if _, err := ensure(t, c, false); err != nil {
+			t.Error(err)
+		}
 	}
 }

@@ -13,7 +13,7 @@ import (
 type partHandler interface {
 	// Wanted returns the indexes of the columns to read, or nil to leave the row to OversizeHandler. Those of the key are read
 	// regardless of their size, which their index bounds.
-	Wanted(rel *decoder.Relation) (columns, key []int)
+	Wanted(e *TooLargeError) (columns, key []int)
 	// HandlePart is Handle for a message with decoder.ValueUnchanged for each value that was not read. complete reports whether the
 	// wanted ones were: they fit into Config.MaxRow, in the old row and in the new one.
 	HandlePart(m *decoder.Message, e *TooLargeError, complete bool) error
@@ -54,7 +54,7 @@ func (s *Stream) startSieve(h Handler, e *TooLargeError, data []byte) bool {
 	if !ok {
 		return false
 	}
-	wanted, key := to.Wanted(e.Relation)
+	wanted, key := to.Wanted(e)
 	if wanted == nil {
 		return false
 	}

@@ -19,7 +19,7 @@ type partLog struct {
 	seen []string
 }
 
-func (p *partLog) Wanted(*decoder.Relation) (columns, key []int) { return []int{1, 2}, []int{2} }
+func (p *partLog) Wanted(*TooLargeError) (columns, key []int) { return []int{1, 2}, []int{2} }
 
 func (p *partLog) HandlePart(m *decoder.Message, _ *TooLargeError, complete bool) error {
 	text := fmt.Append(nil, m.Kind, complete)

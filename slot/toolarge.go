@@ -55,6 +55,16 @@ func (e *TooLargeError) Column(name string) ([]byte, bool) {
 	return nil, false
 }
 
+// Values returns a value for each column. Those that were not read have decoder.ValueUnchanged. As NULL, they would get a default
+// value, or make a filter exclude the row.
+func (e *TooLargeError) Values() decoder.Tuple {
+	values := make(decoder.Tuple, len(e.Relation.Columns))
+	for i := copy(values, e.Prefix); i < len(values); i++ {
+		values[i].Kind = decoder.ValueUnchanged
+	}
+	return values
+}
+
 // insertHeader is the length of what precedes the columns of an Insert: 'I', the relation's OID, 'N', the number of columns.
 const insertHeader = 1 + 4 + 1 + 2
 

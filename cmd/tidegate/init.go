@@ -61,7 +61,7 @@ func newInitCmd(s *settings) *cobra.Command {
 	flags.StringVar(&f.kind, "source-kind", "", "wal (a replication slot) or poll (default that of the file; else wal, unless the provider allows no slot or rows are due later)")
 	flags.StringVar(&f.name, "source-name", "", "the source's name, which is part of every message id (default the database's name)")
 	flags.StringVarP(&f.output, "output", "o", "", `file to write, - for standard output (default `+config.DefaultFile+`; with --sql or --nats -)`)
-	flags.BoolVar(&f.force, "force", false, "overwrite an existing file, and keep its source kind")
+	flags.BoolVar(&f.force, "force", false, "overwrite an existing file, and keep its source kind and the keys of its outboxes and tables")
 	flags.BoolVar(&f.annotated, "annotated", false, "write every key with its explanation and default, not only what was decided")
 	flags.BoolVar(&f.sql, "sql", false, "write the SQL that creates role, grants, and the publication or indexes")
 	flags.StringVar(&f.provider, "provider", "", "where PostgreSQL runs: "+strings.Join(grants.Providers(), ", ")+" (default: --url and the script of --sql detect it; else self)")

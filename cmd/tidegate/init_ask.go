@@ -11,6 +11,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/operate/setup"
+	"github.com/tidegate-cdc/tidegate/internal/pg/sqlcaution"
 	"github.com/tidegate-cdc/tidegate/internal/text/screen"
 )
 
@@ -71,6 +72,9 @@ func (p *prompter) choose(ctx context.Context, about string, q config.Question) 
 	fmt.Fprintln(p.out, screen.Printable(about+": "+q.Text))
 	for i, answer := range q.Answers {
 		fmt.Fprintf(p.out, "  %d  %s\n", i+1, screen.Printable(answer.Meaning))
+		if answer.SQL != "" {
+			fmt.Fprintln(p.out, "     init prints the SQL, and does not run it; caution: "+sqlcaution.Of(answer.SQL))
+		}
 	}
 
 	for {

@@ -42,6 +42,12 @@ func printInitReport(out *screen.Screen, r *setup.Report) {
 	}
 	printLeftOut(out, r.Skipped)
 
+	for _, o := range r.Outboxes {
+		for _, sql := range o.Awaits {
+			out.Say("For your answer, run as the owner of %s:", o.Table)
+			printSQL(out, sql)
+		}
+	}
 	for _, note := range r.Notes {
 		printNote(out, note, r.Outboxes)
 	}
@@ -57,12 +63,16 @@ func printNote(out *screen.Screen, note string, outboxes []setup.Found) {
 		sql := o.Numbering + ";"
 		if sentence, hasSQL := strings.CutSuffix(note, sqlcaution.Append(sql)); hasSQL && o.Numbering != "" {
 			out.Say("%s", strings.TrimSpace(sentence))
-			out.Code("  ", pgquote.Lines(pgquote.Printable(sql), out.IsTerminal()))
-			out.Labelled(screen.Plain, "  caution: ", sqlcaution.Of(sql))
+			printSQL(out, sql)
 			return
 		}
 	}
 	out.Say("%s", note)
+}
+
+func printSQL(out *screen.Screen, sql string) {
+	out.Code("  ", pgquote.Lines(pgquote.Printable(sql), out.IsTerminal()))
+	out.Labelled(screen.Plain, "  caution: ", sqlcaution.Of(sql))
 }
 
 // likeness is equal for outboxes that differ only in their schemas and their rows.

@@ -26,6 +26,7 @@ func initOver(t *testing.T, former string, args ...string) ([]config.Outbox, str
 	if code != 0 {
 		t.Fatalf("init ended with %d: %s", code, output)
 	}
+	testkit.AddNoColumn(t, file)
 	cfg, _, err := config.Load(config.Options{File: file, Environ: []string{}})
 	if err != nil {
 		t.Fatal(err)

@@ -15,5 +15,5 @@ GRANT SELECT ON ALL TABLES IN SCHEMA tidegate_inbox TO tidegate;
 ALTER DEFAULT PRIVILEGES IN SCHEMA tidegate_inbox GRANT SELECT ON TABLES TO tidegate;
 
 SELECT $$CREATE PUBLICATION tidegate FOR TABLE public.outbox, public.feature_outbox
-  WITH (publish = 'insert', publish_via_partition_root = true)$$
+  WITH (publish = 'insert, update', publish_via_partition_root = true)$$
  WHERE NOT EXISTS (SELECT FROM pg_publication WHERE pubname = 'tidegate') \gexec

@@ -169,6 +169,7 @@ var private = map[string][]string{
 	"internal/pg/slotlock":  {"internal/pg/pgerr", "internal/pg/pgsession", "internal/pg/pgquote", "internal/retry"},
 	"internal/pg/charset":   {"internal/text/stray"},
 
+	"internal/process/natstier":  {"internal/text/units"},
 	"internal/process/natspull":  {"internal/process/natsreply", "internal/retry"},
 	"internal/process/natsfault": {"internal/process/certfault", "internal/process/natsuser"},
 }

@@ -8,9 +8,12 @@ import (
 	"slices"
 	"strings"
 	"unicode"
+	"unicode/utf8"
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
+	"github.com/tidegate-cdc/tidegate/internal/pg/sqlcaution"
 	"github.com/tidegate-cdc/tidegate/internal/text/units"
 )
 
@@ -46,6 +49,8 @@ type DraftItem struct {
 	Notes  []string
 	// Questions take the place of their keys. Load refuses the file until each is answered.
 	Questions []Question
+	// Awaits is the SQL of the answers that were chosen.
+	Awaits []string
 }
 
 // questionTag is the value of a key that the user has to choose.
@@ -63,6 +68,15 @@ type Answer struct {
 	Value   any    `json:"value"`
 	Meaning string `json:"meaning"`
 	Deletes bool   `json:"deletes,omitempty"` // it needs poll.published: delete
+	SQL     string `json:"sql,omitempty"`     // the table's owner has to run it first
+}
+
+// WithoutSQL returns the answer that leaves the table as it is, if the first answer changes the table.
+func (q Question) WithoutSQL() (a Answer, offersSQL bool) {
+	if len(q.Answers) == 0 || q.Answers[0].SQL == "" {
+		return Answer{}, false
+	}
+	return q.Answers[len(q.Answers)-1], true
 }
 
 // Write writes the draft as YAML that Load can read. If all values are valid and there is no question, Load finds no problem.
@@ -170,6 +184,16 @@ func (p *draftPage) comment(indent, text string) {
 	p.WriteString(line + "\n")
 }
 
+// sql writes a sentence with the statement's caution, and the statement on one line, from which it can be copied.
+func (p *draftPage) sql(indent, sentence, statement string) {
+	p.comment(indent, sentence+" (caution: "+sqlcaution.Of(statement)+"):")
+	printable := pgquote.Printable(statement)
+	if !utf8.ValidString(printable) || strings.ContainsFunc(printable, func(r rune) bool { return !unicode.IsPrint(r) }) {
+		printable = pgquote.ASCII(statement) // YAML takes more characters than SQL for the end of a line
+	}
+	p.WriteString(indent + "#   " + printable + "\n")
+}
+
 // items writes the items of a list. indent is live or commentedOut. Only the first live item is annotated.
 // A note that many items have stands above the first of them.
 func (p *draftPage) items(keys []Key, indent string, items []DraftItem) {
@@ -193,6 +217,9 @@ func (p *draftPage) items(keys []Key, indent string, items []DraftItem) {
 				p.comment("  ", "! For "+new(units.Tables).Name(tables)+": "+note)
 			}
 		}
+		for _, sql := range item.Awaits {
+			p.sql("  ", "! Before the first start, run as the table's owner", sql)
+		}
 		p.keys(keys, indent, item, first && p.annotated)
 		for _, q := range item.Questions {
 			if !q.isInGroup() {
@@ -212,7 +239,11 @@ func (p *draftPage) question(indent string, q Question) {
 		if a.Deletes {
 			a.Meaning += "; with polling, also add the line poll: {published: delete} at the end of the file"
 		}
-		p.comment(indent, "- "+a.Meaning+":")
+		if a.SQL == "" {
+			p.comment(indent, "- "+a.Meaning+":")
+		} else {
+			p.sql(indent, "- "+a.Meaning+". As the table's owner, first run", a.SQL)
+		}
 		fmt.Fprintf(p, "%s#%s: %s\n", indent, lastName(q.Key), InlineYAML(a.Value))
 	}
 }

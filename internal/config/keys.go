@@ -85,7 +85,7 @@ func Keys() []Key {
 		{Path: "slot.heartbeat_interval", Default: "10s", Doc: "" +
 			"How often the bridge writes a heartbeat into the WAL, a logical message, to measure the delay of the slot (PostgreSQL 14 and later). 0: " +
 			"never. The slot advances on an idle database even without heartbeats."},
-		{Path: "slot.verify_interval", Default: "30s", Doc: "How often the bridge compares new outbox rows with their stream. 0: never, and it does not look for rows that their own transaction has updated either."},
+		{Path: "slot.verify_interval", Default: "30s", Doc: "How often the bridge compares new outbox rows with their stream. 0: never."},
 		{Path: "slot.on_lost", Default: "stop", Values: []string{"stop", "replay"}, Doc: "" +
 			"What to do when the server has invalidated the slot. `stop`: exit with code 4. `replay`: create a new slot of the same name, publish " +
 			"the rows that are missing from the streams, marked `Tidegate-Late: replay`, and continue, like `tidegate replay --missing --follow`. A " +
@@ -95,7 +95,7 @@ func Keys() []Key {
 		{Path: "streams[].create", Default: "true", Doc: "Create the stream if it does not exist, and add missing subjects. Subjects are never removed, and the stream is never deleted."},
 		{Path: "streams[].subjects", Default: "[]", Doc: "" +
 			"The stream's subjects, such as `[shop.>]`. Required if a subject template begins with a placeholder. Default: derived from the templates."},
-		{Path: replicas, Doc: "Replicas of a stream that tidegate creates: 1 to 5. Default: 3 if the servers and the account have room for them, and otherwise 1."},
+		{Path: replicas, Doc: "Replicas of a stream that tidegate creates: 1 to 5. Default: 3 if the cluster and the account have room for all streams to have them, and otherwise 1."},
 		{Path: maxAge, Doc: "" +
 			"How long a stream that tidegate creates keeps messages, read or not. 0: no limit. Default: a new stream has no limit, and a stream " +
 			"that is created again after a loss gets the limit that was recorded for it."},

@@ -10,7 +10,7 @@ const maxLon = 180 + 360
 const slack = 1e-9
 
 // settle normalises all longitudes into -180 to 180, cuts the shape if it crosses the antimeridian, and returns the bounding box.
-// It reports false if a coordinate is not finite or a position is not on Earth.
+// It reports false if a longitude or latitude is not finite, or a position is not on Earth.
 func (s *shape) settle() (box [4]float64, ok bool) {
 	box = [4]float64{math.Inf(1), math.Inf(1), math.Inf(-1), math.Inf(-1)}
 	whole := true
@@ -18,7 +18,7 @@ func (s *shape) settle() (box [4]float64, ok bool) {
 		part := s.partCoords(i)
 		west, south, east, north := extent(part, s.stride)
 		inRange := west >= -maxLon && south >= -90-slack && east <= maxLon && north <= 90+slack
-		if !inRange || !finiteZ(part, s.stride) {
+		if !inRange {
 			return box, false
 		}
 		if west < -180 || south < -90 || east > 180 || north > 90 {
@@ -60,6 +60,21 @@ func extremes(values []float64, stride int) (least, most float64) {
 		}
 	}
 	return least, most
+}
+
+// dropUnknownHeights leaves out all heights if one is not finite. A desktop GIS writes NaN for an unknown height, and GeoJSON has no form for it.
+func (s *shape) dropUnknownHeights() {
+	if finiteZ(s.coords, s.stride) {
+		return
+	}
+	n := len(s.coords) / s.stride
+	for i := range n {
+		s.coords[2*i], s.coords[2*i+1] = s.coords[s.stride*i], s.coords[s.stride*i+1]
+	}
+	for i := range s.lines {
+		s.lines[i] = s.lines[i] / s.stride * 2
+	}
+	s.coords, s.stride = s.coords[:2*n], 2
 }
 
 func finiteZ(coords []float64, stride int) bool {

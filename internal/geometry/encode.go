@@ -7,12 +7,12 @@ import (
 
 // Encode fills f with the published form of a geometry. ewkb is in EPSG:4326 or has no SRID, as ST_AsEWKB(ST_Transform(geom, 4326))
 // returns it; curves must be converted with ST_CurveToLine first. Encode sets Status to ok, empty, unsupported, invalid_coordinates
-// or omitted_too_large, and sets JSON, BBox and the point if there are any. It does not change the other fields.
+// or omitted_too_large, and sets JSON, BBox, Bent and the point if there are any. It does not change the other fields.
 //
 // An error wraps ErrMalformed or reports a wrong SRID; Status is then unsupported. Encode never panics, and its allocations are
-// bounded by the length of ewkb.
+// bounded by the length of ewkb, and by mostAdded.
 func Encode(f *Feature, ewkb []byte, o Options) error {
-	f.Status, f.JSON = StatusUnsupported, nil
+	f.Status, f.JSON, f.Bent = StatusUnsupported, nil, false
 	f.BBox, f.HasBBox = [4]float64{}, false
 	f.Lon, f.Lat, f.HasPoint = 0, 0, false
 
@@ -27,27 +27,47 @@ func Encode(f *Feature, ewkb []byte, o Options) error {
 	case status != StatusOK:
 		f.Status = status
 	case f.shape.wellFormed():
-		f.publish(o)
+		f.shape.dropUnknownHeights()
+		bends := o.GreatCircles && f.shape.hasLongEdge()
+		if !f.publish(o) {
+			break
+		}
+		f.locate(o.Point)
+		if bends {
+			f.bend(ewkb, o)
+		}
 	}
 	return nil
 }
 
-// publish fills f from its shape, which it may change.
-func (f *Feature) publish(o Options) {
+// publish fills f from its shape, which it may change, except for the point. It reports whether the shape is on Earth.
+func (f *Feature) publish(o Options) bool {
 	box, ok := f.shape.settle()
 	if !ok {
-		f.Status = StatusInvalidCoordinates
-		return
+		f.Status, f.JSON = StatusInvalidCoordinates, nil
+		return false
 	}
 	f.Status, f.BBox, f.HasBBox = StatusOK, box, true
 	w := writer{buf: f.json[:0], limit: o.MaxBytes}
 	if w.geometry(&f.shape) {
 		f.JSON = w.buf
 	} else {
-		f.Status = StatusOmittedTooLarge
+		f.Status, f.JSON = StatusOmittedTooLarge, nil
 	}
 	f.json = w.buf
-	f.locate(o.Point)
+	return true
+}
+
+// bend publishes ewkb again, with great circles as its edges.
+func (f *Feature) bend(ewkb []byte, o Options) {
+	_, _ = f.shape.decode(ewkb) // it was read before
+	f.shape.dropUnknownHeights()
+	f.Bent = true
+	if f.shape.followGreatCircles() {
+		f.publish(o)
+	} else {
+		f.Status, f.JSON = StatusOmittedTooLarge, nil
+	}
 }
 
 // locate sets the routing point. The centroid of a self-intersecting shape may lie off the Earth; then a point on the shape is used.

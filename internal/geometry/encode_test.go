@@ -133,7 +133,7 @@ func TestLongitudesAreNormalized(t *testing.T) {
 	}
 }
 
-func TestNonFiniteOrdinatesAreInvalidExceptM(t *testing.T) {
+func TestNonFiniteOrdinatesAreInvalidExceptZAndM(t *testing.T) {
 	inf, nan := math.Inf(1), math.NaN()
 	for _, c := range []struct {
 		g    geom.T
@@ -141,8 +141,8 @@ func TestNonFiniteOrdinatesAreInvalidExceptM(t *testing.T) {
 	}{
 		{geom.NewPointFlat(geom.XY, []float64{inf, 0}), StatusInvalidCoordinates},
 		{geom.NewPointFlat(geom.XY, []float64{0, nan}), StatusInvalidCoordinates},
-		{geom.NewPointFlat(geom.XYZ, []float64{0, 0, nan}), StatusInvalidCoordinates},
-		{geom.NewPointFlat(geom.XYZ, []float64{0, 0, -inf}), StatusInvalidCoordinates},
+		{geom.NewPointFlat(geom.XYZ, []float64{0, 0, nan}), StatusOK},
+		{geom.NewPointFlat(geom.XYZ, []float64{0, 0, -inf}), StatusOK},
 		{geom.NewPointFlat(geom.XYM, []float64{0, 0, nan}), StatusOK},
 		{geom.NewLineStringFlat(geom.XYZM, []float64{0, 0, 1, inf, 1, 1, 2, nan}), StatusOK},
 		{geom.NewLineStringFlat(geom.XY, []float64{0, 0, 1, nan}), StatusInvalidCoordinates},

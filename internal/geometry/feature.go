@@ -24,7 +24,7 @@ const (
 
 	StatusOmittedTooLarge    Status = "omitted_too_large"
 	StatusUnsupported        Status = "unsupported"
-	StatusInvalidCoordinates Status = "invalid_coordinates" // not finite, or not on Earth
+	StatusInvalidCoordinates Status = "invalid_coordinates" // a longitude or latitude is not finite, or not on Earth
 )
 
 // PointMode selects the point by which a feature is routed.
@@ -42,6 +42,9 @@ type Options struct {
 	// MaxBytes is the maximum length of the GeoJSON. A longer one is omitted with StatusOmittedTooLarge; the bounding box and
 	// point are still published. Zero or less means no limit.
 	MaxBytes int
+	// GreatCircles means that edges are great circles, as in a geography. Long ones then get further positions, because those of GeoJSON are
+	// straight. The routing point stays that of the stored positions, as in tidegate.previous_place.
+	GreatCircles bool
 }
 
 // Feature is the published form of a feature's geometry. It is made for reuse: its slices are valid until the next Encode or Reset.
@@ -55,9 +58,12 @@ type Feature struct {
 	BBox    [4]float64
 	HasBBox bool
 
-	// Lon and Lat are the routing point in degrees, computed from the published geometry at full precision.
+	// Lon and Lat are the routing point in degrees, computed at full precision from the published geometry: but see Options.GreatCircles.
 	Lon, Lat float64
 	HasPoint bool
+
+	// Bent means that long edges follow great circles, so the published shape is not the stored one.
+	Bent bool
 
 	// Valid is the result of ST_IsValid.
 	Valid    bool

@@ -135,6 +135,25 @@ func (o Order) String() string { return strings.Join(o.Columns, ", ") }
 // Lead returns the first order column other than the due column, or "" if there is none.
 func (o Order) Lead() string { return cmp.Or(o.table.leading()...) }
 
+// LedBy returns the order that begins with a column. The rows that are older than an added column all have 0 in it, so they keep
+// their former order behind it, unless equal values are ordered that way in any case.
+// A due column still comes before it. column need not exist yet.
+func (o Order) LedBy(column string) (order []string) {
+	t := o.table
+	if column == o.Lead() {
+		return o.Columns
+	}
+	if t.Due != "" {
+		order = []string{t.Due}
+	}
+	order = append(order, column)
+	former := slices.DeleteFunc(slices.Clone(t.OrderBy), func(name string) bool { return name == t.Due })
+	if t.Has(column) || slices.Equal(former, []string{t.CreatedName()}) {
+		return order
+	}
+	return append(order, former...)
+}
+
 // Doubt returns why the events of an aggregate may be in another order than they were written in, or "". It assumes that their writers
 // lock the aggregate, and that no row has a time in the due column.
 func (o Order) Doubt() string {

@@ -47,16 +47,6 @@ func (s *Source) ReadCatalog(ctx context.Context, sql *pgx.Conn, known *slot.Cat
 	return now, nil
 }
 
-// HasLostFeatures reports whether a catalog shows that the features of the outbox are gone for good. A view of them counts only if the outbox
-// was dropped too.
-func (o *Outbox) HasLostFeatures(c *slot.Catalog) bool {
-	if o.Features == nil {
-		return false
-	}
-	t := c.Features[o.Features.Table]
-	return t.Dropped || t.Absent && c.Dropped().Has(o.Table.Name)
-}
-
 // EnsureRemaining is EnsurePublication without the tables that were dropped since known, which may be nil.
 func (s *Source) EnsureRemaining(ctx context.Context, sql *pgx.Conn, known *slot.Catalog, tables []string, create bool) error {
 	isDropped := func(now *slot.Catalog, table string) bool { return now.Dropped().Has(table) }

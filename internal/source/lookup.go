@@ -3,6 +3,8 @@ package source
 import (
 	"context"
 	"log/slog"
+	"slices"
+	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/geo/lookup"
@@ -73,3 +75,38 @@ func LookUpSample(ctx context.Context, cfg *config.Config, t *lookup.Table, ids 
 	}
 	return rows, l.Batch(ctx, rows)
 }
+
+// FindFeatures returns the statuses of features, without their versions. After an error, it returns those of the first ids. It asks the
+// primary, on a connection of its own.
+func (s *Source) FindFeatures(ctx context.Context, t *lookup.Table, ids []string) (statuses []geometry.Status, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, findTimeout)
+	defer cancel()
+	l, err := lookup.New(s.Config.Postgres.Lookup(), "", s.Config.Login, s.Config.Waits, slog.New(slog.DiscardHandler))
+	if err != nil {
+		return nil, err
+	}
+	defer l.Close()
+	l.Crashes = s.Crashes
+
+	table := &lookup.Table{Table: t.Table, ID: t.ID, Geom: t.Geom, AssumeSRID: t.AssumeSRID, MaxBytes: 1} // no geometry is transferred
+	for chunk := range slices.Chunk(ids, lookup.MostRows) {
+		rows := make([]*lookup.Row, len(chunk))
+		for i, id := range chunk {
+			rows[i] = &lookup.Row{Table: table, ID: []byte(id), Feature: &geometry.Feature{}}
+		}
+		for len(rows) > 0 {
+			n, err := l.Next(ctx, rows, sampleBytes)
+			if err != nil {
+				return statuses, err
+			}
+			for _, r := range rows[:n] {
+				statuses = append(statuses, r.Feature.Status)
+			}
+			rows = rows[n:]
+		}
+	}
+	return statuses, nil
+}
+
+// findTimeout bounds FindFeatures, which waits while the table is locked.
+const findTimeout = time.Minute

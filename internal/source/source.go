@@ -228,8 +228,24 @@ func (s *Source) NATSConfig() publish.Config {
 		CredsFile: n.CredsFile, NKeyFile: n.NKeyFile, User: n.User, Password: n.Password, Token: n.Token,
 		TLS: publish.TLS(n.TLS), InboxPrefix: n.InboxPrefix, Domain: n.JetStreamDomain, Current: s.NATSConfig,
 		Patience: s.Config.Waits.Answer, Dial: s.Config.DialNATS,
-		Streams: streams, Bounds: s.bounded, CheckpointsMaxBytes: n.CheckpointsMaxBytes, ParkedMaxBytes: s.Config.Park.MaxBytes,
+		Streams: streams, Planned: s.planned(), Bounds: s.bounded,
+		CheckpointsMaxBytes: n.CheckpointsMaxBytes, ParkedMaxBytes: s.Config.Park.MaxBytes,
 	}
+}
+
+// planned returns the streams and buckets of the source, for publish.Config.Planned. A stream that gets no events is never created.
+func (s *Source) planned() (all []publish.StreamConfig) {
+	c, routed := s.Config, s.Config.Routed()
+	for _, st := range c.Streams {
+		wanted := StreamConfig(st, 0)
+		isUsed := len(c.NamedSubjects(st.Name)) > 0 || slices.ContainsFunc(routed, func(o config.Outbox) bool { return o.Stream == st.Name })
+		wanted.Create = wanted.Create && isUsed
+		all = append(all, wanted)
+	}
+	if !c.Polls() {
+		all = append(all, publish.StreamConfig{Name: "KV_" + publish.Bucket, Create: true, Replicas: s.Replicas(), MaxBytes: c.NATS.CheckpointsMaxBytes})
+	}
+	return append(all, publish.StreamConfig{Name: publish.ParkedStream, Create: true, Replicas: s.Replicas(), MaxBytes: c.Park.MaxBytes})
 }
 
 // DialNATS connects to NATS. The caller closes the connection.

@@ -26,7 +26,7 @@ const existingTables = `
 	CREATE TABLE shop.orders (id bigint PRIMARY KEY, payload jsonb)`
 
 // TestInitOutputWorksForAnExistingDatabase sets up a database that has a Debezium outbox and outboxes that refer to PostGIS
-// tables, with init --url, init --sql, init --nats and run. The output of init is used unchanged.
+// tables, with init --url, init --sql, init --nats and run. The output of init is used unchanged, and no column is added.
 func TestInitOutputWorksForAnExistingDatabase(t *testing.T) {
 	t.Parallel()
 	bin, pg := testkit.Binary(t), testkit.SharedPostgres(t)
@@ -43,6 +43,7 @@ func TestInitOutputWorksForAnExistingDatabase(t *testing.T) {
 		return out
 	}
 	command("init", "--url", s.url, "--role", s.role.Name, "-o", file)
+	testkit.AddNoColumn(t, file)
 	command("config", "check")
 	grants := command("init", "--sql")
 	testkit.Exec(t, s.url, grants)

@@ -8,7 +8,7 @@
 //   - A corrected row is not stored after one retry, or any row is stored twice or with other values. With a slot, rows that only wait must
 //     keep their inserted values.
 //   - An event follows a later one of its aggregate. Only a row that has got another aggregate may, if it is marked as a repair.
-//   - A row that was not corrected is stored, or no longer parked. A poller discards a deleted row.
+//   - A row that was not corrected is stored, or no longer parked.
 //   - The bridge calls a row missing.
 //   - verify or status fails in the end, after the remaining rows are discarded.
 package corrections_test

@@ -296,8 +296,6 @@ func (h *history) settle(r *row) {
 	switch {
 	case len(r.bodies) > 0:
 		testkit.Eventually(h, timeout, func() bool { return h.isStored(r) }, "row %d is stored after its correction", r.number)
-	case r.fate == deleted && h.Mode.Polls(): // a poller has no row to keep parked, and says so
-		r.outcome = discarded
 	case r.discards:
 		h.discard(r)
 	default:

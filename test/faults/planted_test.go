@@ -107,7 +107,7 @@ func TestOracleOfFalseAlarmsFails(t *testing.T) {
 		}
 		awaitVerification(`"since"`)
 		testkit.Exec(t, s.URL, `INSERT INTO outbox (aggregate_type, aggregate_id, event_type) VALUES ('hidden', 'a', 'made'), ('order', 'b', 'made');
-			UPDATE outbox SET aggregate_type = 'order'`)
+			COMMIT; UPDATE outbox SET aggregate_type = 'order'`)
 		testkit.Eventually(t, patience, func() bool { return bridge.Metric(t, "tidegate_unsent_rows", `reason="missing"`) == 1 }, "the row is called missing")
 		env.Stop(t, bridge)
 	})

@@ -219,8 +219,23 @@ func TestRenamedFeatureTableHoldsUpOnlyItsOutbox(t *testing.T) {
 	}
 }
 
+func TestRefusedLookupHoldsUpOnlyItsOutbox(t *testing.T) {
+	t.Parallel()
+	d := newDeparture(t, env.Slot, fmt.Sprintf(featureEntry, "lookup"))
+	d.Start(t)
+	testkit.Exec(t, d.URL, fmt.Sprintf(addFeature+announce, 1))
+	d.wantMessages(1)
+
+	testkit.Exec(t, d.URL, "ALTER TABLE features RENAME geom TO away")
+	testkit.Exec(t, d.URL, fmt.Sprintf(announce, 1)+eventInto("outbox"))
+	d.wantParked(1)
+	d.wantMessages(2)
+	testkit.Exec(t, d.URL, "ALTER TABLE features RENAME away TO geom")
+	d.wantInBody(d.wantMessages(3)[2], `"geometry_status":"ok"`)
+}
+
 func TestDroppedFeatureTableChangesNoPosition(t *testing.T) {
-	for geometry, status := range map[string]string{"lookup": "missing", "wal": "ok"} {
+	for geometry, parked := range map[string]int{"lookup": 2, "wal": 1} {
 		t.Run(geometry, func(t *testing.T) {
 			t.Parallel()
 			d := newDeparture(t, env.Slot, fmt.Sprintf(featureEntry, geometry))
@@ -234,15 +249,51 @@ func TestDroppedFeatureTableChangesNoPosition(t *testing.T) {
 			testkit.Exec(t, d.URL, "DROP TABLE features CASCADE")
 			bridge = d.Start(t)
 			d.wantReport(bridge, "public.features of outbox public.feature_outbox was dropped")
-			all := d.wantMessages(3)
-			of := func(id string) audit.Message {
-				return all[1+slices.IndexFunc(all[1:], func(m audit.Message) bool { return m.AggregateID == id })]
+			d.wantParked(parked)
+			if geometry == "lookup" {
+				testkit.Exec(t, d.URL, createFeatures+fmt.Sprintf(addFeature, 2))
 			}
-			d.wantInBody(of("2"), `"geometry_status":"`+status+`"`)
-			d.wantInBody(of("1"), `"geometry_status":"missing"`)
-			if was, is := indexOf(before), indexOf(of("2")); was != is {
+			after := d.wantMessages(2)[1]
+			d.wantInBody(after, `"feature_id":"2"`)
+			d.wantInBody(after, `"geometry_status":"ok"`)
+			if was, is := indexOf(before), indexOf(after); was != is {
 				t.Errorf("the event has index %s, and had %s before the drop", is, was)
 			}
+		})
+	}
+}
+
+const createFeatures = "CREATE TABLE features (id bigint PRIMARY KEY, geom geometry, version bigint DEFAULT 1); GRANT SELECT ON features TO PUBLIC;"
+
+func TestReloadedFeaturesAreNotCalledMissing(t *testing.T) {
+	for _, mode := range []env.Mode{env.Slot, env.Mark} {
+		t.Run(mode.String(), func(t *testing.T) {
+			t.Parallel()
+			d := newDeparture(t, mode, fmt.Sprintf(featureEntry, "lookup"))
+			bridge := d.Start(t)
+			testkit.Exec(t, d.URL, fmt.Sprintf(addFeature+announce, 1))
+			d.wantMessages(1)
+
+			testkit.Exec(t, d.URL, "DROP TABLE features CASCADE")
+			testkit.Exec(t, d.URL, fmt.Sprintf(announce, 1)+fmt.Sprintf(announce, 2)+strings.Replace(fmt.Sprintf(announce, 3), "updated", "removed", 1))
+			d.wantParked(3)
+			testkit.Exec(t, d.URL, fmt.Sprintf(announce, 1)+eventInto("outbox"))
+			d.wantMessages(2)
+			bridge.Kill(t)
+
+			// The removal shows that the bridge has searched the empty table.
+			testkit.Exec(t, d.URL, createFeatures)
+			d.Start(t)
+			d.wantInBody(d.wantMessages(3)[2], `"action":"removed"`)
+
+			testkit.Exec(t, d.URL, fmt.Sprintf(addFeature, 1))
+			for _, m := range d.wantMessages(5)[3:] {
+				d.wantInBody(m, `"geometry_status":"ok"`)
+			}
+
+			d.wantParked(1)
+			d.wantOutput("parked retry --aggregate features/2", 0)
+			d.wantInBody(d.wantMessages(6)[5], `"geometry_status":"missing"`)
 		})
 	}
 }

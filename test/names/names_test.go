@@ -254,6 +254,7 @@ func TestPrintedCommandsRun(t *testing.T) {
 			}
 			script := func() string {
 				w.tidegate(args()...)
+				testkit.AddNoColumn(t, filepath.Join(w.dir, "tidegate.yaml"))
 				return w.tidegate("init", "--sql")
 			}
 			if encoding == "LATIN1" && strings.ContainsAny(w.role, "üß") {

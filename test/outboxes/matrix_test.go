@@ -171,7 +171,7 @@ func (c *cell) lose() {
 	c.insert(c.lagging, "Draft")
 	c.lost = append(c.lost, c.written)
 	c.write(c.lagging, c.random.IntN(8))
-	c.exec(c.lagging, "UPDATE outbox SET event_type = 'Moved' WHERE event_type = 'Draft'; COMMIT")
+	c.exec(c.lagging, "COMMIT; UPDATE outbox SET event_type = 'Moved' WHERE event_type = 'Draft'")
 }
 
 func (c *cell) loseBeforeTheCure() {

@@ -91,8 +91,11 @@ func (s *system) draft(kind string) string {
 var sourceQuestion = regexp.MustCompile(`(?m)^  \w+: !choose\n(?:  # .*\n)*  #`)
 
 // accept gives the first answer to the questions about the whole source: a slot is right, old rows are published, and polling may delete.
+// It adds no column.
 func (s *system) accept() {
 	s.Helper()
+	testkit.AddNoColumn(s, s.file)
+	s.edit("geometry: !choose", "", "#geometry: lookup", "geometry: lookup")
 	if err := os.WriteFile(s.file, []byte(sourceQuestion.ReplaceAllString(read(s.T, s.file), "  ")), 0o600); err != nil {
 		s.Fatal(err)
 	}

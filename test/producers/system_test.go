@@ -16,7 +16,7 @@ func TestMain(m *testing.M) { testkit.Main(m) }
 
 const patience = 2 * time.Minute
 
-// system is a database, a nats-server and the unedited file of init.
+// system is a database, a nats-server and the file of init, which adds no column.
 type system struct {
 	t    *testing.T
 	nats *testkit.NATSServer
@@ -31,6 +31,7 @@ func initialize(t *testing.T, url, kind string) *system {
 	s.js = s.nats.JetStream(t)
 	s.env = map[string]string{"TIDEGATE_SOURCE_NAME": env.Source, "TIDEGATE_SOURCE_KIND": kind, "TIDEGATE_NATS_URL": s.nats.URL()}
 	s.command("init", "--url", url, "--output", s.file)
+	testkit.AddNoColumn(t, s.file)
 	return s
 }
 

@@ -2,6 +2,7 @@ package recipes_test
 
 import (
 	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"syscall"
@@ -66,8 +67,9 @@ func (p project) withOutbox(t *testing.T, name, table string) project {
 		p.env = append(p.env, "TIDEGATE_SLOT_NAME="+name)
 	}
 	p.resetTable()
-	p.run(`tidegate init --url "$DATABASE_URL" --nats-url "$NATS_URL" --role $NAME --password-file password --source-kind $KIND --source-name $NAME --outbox $TABLE
-		tidegate init --sql | psql -q -v ON_ERROR_STOP=1 "$DATABASE_URL"`)
+	p.run(`tidegate init --url "$DATABASE_URL" --nats-url "$NATS_URL" --role $NAME --password-file password --source-kind $KIND --source-name $NAME --outbox $TABLE`)
+	testkit.AddNoColumn(t, filepath.Join(p.dir, "tidegate.yaml"))
+	p.run(`tidegate init --sql | psql -q -v ON_ERROR_STOP=1 "$DATABASE_URL"`)
 	return p
 }
 

@@ -366,9 +366,9 @@ func (s *damagedSource) widenFilter() string {
 	return parking.BoundaryKey(env.Source, outboxTable)
 }
 
-// passOverRow leaves a row that only verification shows to be unsent. A slot does not see the update.
+// passOverRow leaves a row that only verification shows to be unsent. The bridge ignores a later transaction's update.
 func (s *damagedSource) passOverRow() string {
-	testkit.Exec(s.t, s.URL, "INSERT INTO outbox (aggregate_id, event_type) VALUES ('draft', 'drafted'); UPDATE outbox SET event_type = 'made' WHERE aggregate_id = 'draft'")
+	testkit.Exec(s.t, s.URL, "INSERT INTO outbox (aggregate_id, event_type) VALUES ('draft', 'drafted'); COMMIT; UPDATE outbox SET event_type = 'made' WHERE aggregate_id = 'draft'")
 	key := parking.VerifiedKey(env.Source, outboxTable)
 	testkit.Eventually(s.t, time.Minute, func() bool {
 		entry, err := s.kv(publish.ParkedBucket).Get(s.t.Context(), key)

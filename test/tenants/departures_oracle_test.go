@@ -64,13 +64,12 @@ func (f *farewell) checkLog(log string) {
 	}
 }
 
-// checkGeometries fails if a feature's event lacks its geometry, unless its tenant has left.
+// checkGeometries fails if a feature's event lacks its geometry, even if its tenant has left.
 func (f *farewell) checkGeometries() {
 	for tenant := range f.drawn.geometry {
 		for _, r := range f.rows {
 			status, stored := f.stream.geometryOf(r.id)
-			mayLack := status == "missing" && slices.Contains(f.unplaced, tenant)
-			if r.table == tableOf(tenant) && stored && status != "ok" && !mayLack {
+			if r.table == tableOf(tenant) && stored && status != "ok" {
 				f.Errorf("the geometry of %s is %q", r.id, status)
 				return
 			}

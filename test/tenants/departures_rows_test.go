@@ -5,6 +5,9 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
+	"github.com/tidegate-cdc/tidegate/internal/testkit/env"
 )
 
 // writeAll inserts rows into each outbox that is there.
@@ -75,6 +78,31 @@ func (f *farewell) discardParked(tenant int) {
 		f.rows[i].waits = false
 	}
 	f.awaitStored(f.due())
+}
+
+// discardUnplaced discards the parked rows of a tenant whose tables are gone, until each of its rows is stored, discarded, or lost with a
+// polled table. A discarded row must never be stored.
+func (f *farewell) discardUnplaced(tenant int) {
+	table := tableOf(tenant)
+	for i := range f.rows {
+		f.rows[i].waits = false
+	}
+	f.await(func() bool {
+		settled := true
+		for _, entry := range env.Parked(f, f.Admin, env.Source) {
+			switch {
+			case entry.Table != table:
+			case entry.State == parking.Discarded:
+				f.rows = slices.DeleteFunc(f.rows, func(r row) bool { return strings.Contains(r.id, table+"/"+entry.ID) })
+			case entry.State.Unresolved():
+				settled = false
+			}
+		}
+		if !settled {
+			f.command("parked", "discard", "--table", table, "--yes") // the next turn shows the result
+		}
+		return settled && !slices.Contains(tablesOf(f.stream.lacking(f.due())), table)
+	}, "the rows of "+table+" are stored or discarded")
 }
 
 // due returns the rows that must be stored by now.

@@ -106,10 +106,14 @@ func (f *farewell) depart(d departure) {
 		f.meetRename(d)
 	}
 	if d.way == featuresFirst {
-		// The outbox is still there, so its events must be published with polling too.
+		// The outbox is still there, so its events must be parked with polling too.
 		f.writeAll(1)
-		f.awaitStored(f.due())
+		f.awaitParked(d.tenant)
 		f.exec(f.application, f.dropSchema(d.tenant))
+	}
+	hasFeatures := f.drawn.geometry[d.tenant] != ""
+	if hasFeatures && d.way != outboxFirst {
+		f.discardUnplaced(d.tenant)
 	}
 	f.awaitOthers()
 	if d.way == outboxFirst {
@@ -117,7 +121,9 @@ func (f *farewell) depart(d departure) {
 		f.awaitOthers()
 	}
 
-	if d.parked {
+	if hasFeatures {
+		f.discardUnplaced(d.tenant)
+	} else if d.parked {
 		f.discardParked(d.tenant)
 	}
 	if d.unlists {
@@ -203,7 +209,7 @@ func (f *farewell) meetRename(d departure) {
 		if f.renamed != outbox {
 			held = f.writeRows(d.renamedTenant, 1)
 		}
-		f.awaitStored(slices.DeleteFunc(f.writeAll(1), func(r row) bool { return r.table == outbox }))
+		f.awaitStored(slices.DeleteFunc(f.writeAll(1), func(r row) bool { return r.table == outbox || r.table == tableOf(d.tenant) }))
 		f.awaitNamed(d.renamedTenant)
 		if len(f.stream.lacking(held)) < len(held) {
 			f.Fatalf("an event of %s is published while its features have another name", outbox)

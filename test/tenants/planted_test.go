@@ -134,7 +134,8 @@ func TestOracleNoticesWrongDepartures(t *testing.T) {
 	}{
 		{"the last row is lost with its table", "", rows("first")},
 		{"a row is passed over", "first is missing", rows("second")},
-		{"no geometry after a drop", "", geometry("missing", 1)},
+		{"a geometry after a drop", "", geometry("ok", 1)},
+		{"no geometry after a drop", "the geometry of", geometry("missing", 1)},
 		{"no geometry of a remaining tenant", "the geometry of", geometry("missing", 2)},
 		{"an error of the tenant that has left", "", errorOf("t1.outbox")},
 		{"an error of another", "remaining tenant", errorOf("t2.outbox")},

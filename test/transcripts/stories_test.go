@@ -324,6 +324,7 @@ func TestTakeoverByPolling(t *testing.T) {
 			INSERT INTO events (aggregate_type, aggregate_id, event_type, payload, status)
 				SELECT 'order', '1', 'OrderPlaced', '{}', unnest(ARRAY['sent', 'sent', 'pending', 'pending', 'dead', 'pending '])`)
 		s.do(initialize + " --outbox events --source-kind poll")
+		testkit.AddNoColumn(s.t, filepath.Join(s.dir, "tidegate.yaml"))
 		s.sql(s.quietly("tidegate init --sql"))
 		s.do("tidegate run")
 		s.do("tidegate accept --yes")

@@ -68,9 +68,9 @@ func withSmallStream(t *testing.T, kind, config string) *installation {
 	return s
 }
 
-// insertHiddenRow writes a row that a bridge with verifiedConfig misses, because the slot sends only the insert.
+// insertHiddenRow writes a row that a bridge with verifiedConfig misses, because it ignores a later transaction's update.
 const insertHiddenRow = `INSERT INTO serial_outbox (aggregate_type, aggregate_id, event_type, payload) VALUES ('hidden', '1', 'lost', '{}');
-	UPDATE serial_outbox SET aggregate_type = 'order' WHERE aggregate_type = 'hidden'`
+	COMMIT; UPDATE serial_outbox SET aggregate_type = 'order' WHERE aggregate_type = 'hidden'`
 
 // loseRow lets the bridge of a program miss one row and find the next. It also passes a message of another client.
 func loseRow(t *testing.T, p *testkit.Program) *system {

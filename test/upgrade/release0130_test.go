@@ -86,8 +86,7 @@ func TestFeatureTableThatRelease0130HasSeenIsMissed(t *testing.T) {
 	s.setField(pollMappingRecord, "features", mapping.Features)
 
 	s.exec("INSERT INTO feature_outbox (feature_id, feature_version, event_type) VALUES (1, 1, 'pending'); DROP TABLE features")
-	s.start(testkit.Binary(t), "run")
-	s.awaitEventTypes("1", "pending")
+	s.start(testkit.Binary(t), "run").WaitLog(t, timeout, "row parked")
 }
 
 // withMappedSubjects returns a polling system whose bridge may publish its events only because NATS maps their subjects.

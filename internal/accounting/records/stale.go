@@ -2,17 +2,19 @@ package records
 
 import "time"
 
-// Stale names the last row that was found to be updated by the transaction that inserted it: see package stale.
+// Stale names the last row whose event lacks an update that its own transaction has made: see package merge.
 type Stale struct {
 	ID string `json:"id"`
-	// Changed names the parts of its event that the update has changed.
-	Changed []string `json:"changed"`
-	// FoundAt is a time of PostgreSQL.
+	// Changed names what the update has changed.
+	Changed []string  `json:"changed"`
 	FoundAt time.Time `json:"found_at"`
 }
 
-// StaleHint names both cures for such rows.
-const StaleHint = "make the application write each row once, with an INSERT that has all its values, or switch to polling (source.kind: poll)"
+// StaleHint names the cures for such rows.
+const StaleHint = "make the application write each row once, or update it soon after its INSERT; or switch to polling (source.kind: poll)"
 
-// IsZero reports whether no row was found.
-func (s Stale) IsZero() bool { return s.ID == "" }
+// staleFor is how long such a row is reported. No later row can show that the application was corrected.
+const staleFor = time.Hour
+
+// IsRecent reports whether the row is still to be reported.
+func (s Stale) IsRecent(now time.Time) bool { return now.Sub(s.FoundAt) < staleFor }

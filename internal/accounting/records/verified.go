@@ -51,7 +51,7 @@ type Verified struct {
 
 	Uncompared Uncompared `json:"uncompared,omitzero"`
 
-	// Stale is written by package stale. A round keeps it unchanged.
+	// Stale is written by the session that reads the slot. A round keeps it unchanged.
 	Stale Stale `json:"stale,omitzero"`
 
 	Missing outboxsql.MissingRows `json:"missing,omitzero"`

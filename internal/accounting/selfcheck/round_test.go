@@ -27,6 +27,9 @@ func TestMain(m *testing.M) { testkit.Main(m) }
 
 const timeout = time.Minute
 
+// onlyInserts lets loseSQL work in one transaction.
+const onlyInserts = ";CREATE PUBLICATION tidegate FOR TABLE outbox WITH (publish = 'insert', publish_via_partition_root)"
+
 // checked is a running bridge whose rounds the test runs, with the bridge's permissions.
 type checked struct {
 	*env.System
@@ -38,7 +41,7 @@ type checked struct {
 
 func start(t *testing.T, setup string, server ...testkit.PGOption) *checked {
 	config := strings.Replace(env.Config, "stream: OUTBOX}]", "stream: OUTBOX, only: {aggregate_type: [order]}}]\nslot: {verify_interval: 0, snapshot: publish}", 1)
-	c := &checked{System: env.New(t, env.Options{Config: config, Setup: setup, Postgres: server}), t: t}
+	c := &checked{System: env.New(t, env.Options{Config: config, Setup: setup + onlyInserts, Postgres: server}), t: t}
 	c.parking = env.NewParking(t, c.URL, c.NATS)
 	c.parking.SetMaxMsgSize(2000)
 	c.bridge = c.Start(t)

@@ -179,12 +179,15 @@ func (r *round) count(ctx context.Context, o *source.Outbox, last *counted) erro
 	var verified records.Verified
 	var recordErr error
 	if !r.Source.Polls() {
-		if o.Replayable() == nil {
-			verified, recordErr = records.Of(r.Source, r.conn).ReadVerified(ctx, o.Table.Name)
+		verified, recordErr = records.Of(r.Source, r.conn).ReadVerified(ctx, o.Table.Name)
+		if recordErr == nil {
+			r.StaleRows[o.Table.Name] = verified.Stale
+		}
+		if o.Replayable() != nil { // the rest of the record is about rows that stay in their table
+			verified, recordErr = records.Verified{}, nil
 		}
 		if recordErr == nil {
 			last.lost = verified.Lost
-			r.StaleRows[o.Table.Name] = verified.Stale
 		}
 		r.Verified = append(r.Verified, r.verification(o, verified, recordErr))
 	}

@@ -17,18 +17,18 @@ import (
 
 // ErrScrubbed means that the payload of a parked row was removed from its table. Applications do that to rows that they take for
 // published, so it is no correction.
-var ErrScrubbed = &UnpublishableError{why: "its payload has become NULL in the table: set a payload and retry the row, or discard it"}
+var ErrScrubbed = &UnpublishableError{why: "its payload has become NULL or empty in the table: set a payload and retry the row, or discard it"}
 
 // ErrReused means that the row which the table has under the id of a parked row may be another event.
 var ErrReused = &UnpublishableError{why: "another row was inserted with its id, or it was moved to another partition: discard the parked row"}
 
 var errRedated = errors.New("the table has its id with another created_at: set that back and retry the row, or discard it if another row has taken its id")
 
-// LacksPayload reports whether c has every column from which b reads the payload, and each is NULL or JSON's null.
+// LacksPayload reports whether c has every column from which b reads the payload, and each is empty.
 func LacksPayload(b *event.Binding, c *parking.Content) bool {
 	reads := b.Field("payload").Reads()
-	null, _ := countValues(reads, c)
-	return null > 0 && null == len(reads)
+	empty, _ := countValues(reads, c)
+	return empty > 0 && empty == len(reads)
 }
 
 // HadPayload reports whether a row was parked with a value in a column from which b reads the payload. A row that was too large to be
@@ -38,18 +38,18 @@ func HadPayload(b *event.Binding, parked *parking.Content) bool {
 	return others > 0 || parked.Columns == nil
 }
 
-// countValues returns how many of the named columns are NULL in c, and how many have a value.
-func countValues(names []string, c *parking.Content) (null, others int) {
+// countValues returns how many of the named columns are empty in c, and how many have a value.
+func countValues(names []string, c *parking.Content) (empty, others int) {
 	for i, column := range c.Columns {
 		switch {
 		case !slices.Contains(names, column.Name):
-		case c.Values[i].Kind == decoder.ValueNull, string(c.Values[i].Data) == "null":
-			null++
+		case event.IsEmptyPayload(c.Values[i]):
+			empty++
 		default:
 			others++
 		}
 	}
-	return null, others
+	return empty, others
 }
 
 // isScrubbed reports whether a row has lost its payload since it was parked. values are those that its table has now.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 )
 
@@ -20,6 +21,7 @@ func NameOf(r *inflight.Row) string {
 // EntryOf returns the entry that identifies a row of a source. It has no state and no content yet.
 func EntryOf(source string, r *inflight.Row, now time.Time) *parking.Row {
 	entry := &parking.Row{Source: source, Table: r.Outbox.Table.Name, Name: NameOf(r), ParkedAt: now}
+	entry.LacksFeature = instance.LacksFeature(r.Unpublishable)
 	entry.Describe(&r.Event)
 	return entry
 }

@@ -3,7 +3,6 @@ package fitness
 import (
 	"context"
 	"encoding/json"
-	"sync"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -33,7 +32,7 @@ func JetStreamServers(ctx context.Context, conn *publish.Conn, mayPublish func(s
 	}
 
 	// Visits come first, because they need no permission.
-	seen := visitAll(conn.NATS())
+	seen := publish.VisitAll(conn.NATS())
 	if len(seen) < natstier.SafeReplicas && mayPublish(rollCallSubject) {
 		rollCall(ctx, conn.NATS(), seen)
 	}
@@ -50,33 +49,6 @@ func MostServers(conn *publish.Conn) int {
 		return len(nc.Servers())
 	}
 	return 0
-}
-
-// visitAll connects to each address that nc knows. It returns the ids of the servers that run JetStream in the cluster of nc.
-func visitAll(nc *nats.Conn) map[string]bool {
-	var mu sync.Mutex
-	var visits sync.WaitGroup
-	seen := map[string]bool{}
-
-	for _, address := range nc.Servers() {
-		visits.Go(func() {
-			other, err := publish.Visit(nc, address, visitTimeout)
-			if err != nil {
-				return
-			}
-			defer other.Close()
-
-			runs, _ := other.ConnectedServerJetStream()
-			if runs && other.ConnectedClusterName() == nc.ConnectedClusterName() {
-				mu.Lock()
-				defer mu.Unlock()
-				seen[other.ConnectedServerId()] = true
-			}
-		})
-	}
-
-	visits.Wait()
-	return seen
 }
 
 // rollCall adds to seen the servers that answer a request to all. That finds those whose addresses are not announced, as with no_advertise.

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/permissions"
-	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/process/natstier"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -39,12 +39,13 @@ func (c *Checker) optional(ctx context.Context, name string, request func(contex
 // checkStreams checks that each stream takes its subjects, or may be created or extended.
 func (c *Checker) checkStreams(ctx context.Context, src *source.Source, conn *publish.Conn, cp *publish.Checkpoint) error {
 	src.RecallSubjects(cp)
-	var account Account
+	var info *jetstream.AccountInfo
 	c.optional(ctx, "account", func(ctx context.Context) (err error) {
-		account.Info, err = conn.JetStream().AccountInfo(ctx)
+		info, err = conn.JetStream().AccountInfo(ctx)
 		return err
 	})
 
+	var stores []natstier.Store
 	for _, sc := range c.config.Streams {
 		subjects := src.Subjects(sc.Name)
 		if len(subjects) == 0 {
@@ -61,35 +62,44 @@ func (c *Checker) checkStreams(ctx context.Context, src *source.Source, conn *pu
 		case review.Refused != nil:
 			err = review.Refused
 		case !review.Exists:
-			err = checkRoom(conn, &account, sc)
-			if err == nil {
-				err = c.checkChange(ctx, conn, "CREATE", sc.Name, review.Subjects)
-			}
+			err = c.checkChange(ctx, conn, "CREATE", sc.Name, review.Subjects)
 		case !slices.Equal(review.Subjects, review.Config.Subjects):
 			err = c.checkChange(ctx, conn, "UPDATE", sc.Name, review.Subjects)
 		}
 		if err != nil {
 			return err
 		}
+
+		store := natstier.Store{Name: sc.Name, Replicas: sc.Replicas, Size: sc.MaxBytes}
+		if review.Exists {
+			store.Existing = &review.Config
+			if !sc.Create { // its replicas are not the bridge's choice
+				store.Replicas = review.Config.Replicas
+			}
+		}
+		stores = append(stores, store)
 	}
-	return nil
+	return checkRoom(info, stores, MostServers(conn))
 }
 
-// checkRoom checks that the servers and the account have room for a new stream. It adds the stream to account, so call it once for each. A limit
-// that is not known counts as met.
-func checkRoom(conn *publish.Conn, account *Account, sc config.Stream) error {
-	servers := MostServers(conn)
-	if servers > 0 && sc.Replicas > servers {
-		return &publish.StreamError{
-			Stream: sc.Name, Reason: fmt.Sprintf("its %d replicas need as many servers, and NATS has %d", sc.Replicas, servers),
-			Fix: "lower streams[].replicas, or add servers to the cluster",
+// checkRoom checks that the servers and the account have room for the streams that do not exist yet. A limit that is not known counts as met.
+func checkRoom(info *jetstream.AccountInfo, stores []natstier.Store, servers int) error {
+	account, plan := natstier.NewAccount(info, stores), natstier.Plan(info, stores, servers)
+	for _, s := range stores {
+		if s.Existing != nil {
+			continue
 		}
-	}
-	switch limit, why := account.Reserve(account.ReplicasFor(sc.Replicas, sc.MaxBytes, servers), sc.MaxBytes); {
-	case limit == Replicas:
-		return &publish.StreamError{Stream: sc.Name, Reason: why, Fix: natstier.Advice(account.Info, servers == 1)}
-	case limit != NoLimit:
-		return &publish.StreamError{Stream: sc.Name, Reason: why, Fix: "change the stream's settings, or the limits that `nats account info` shows"}
+		switch limit, why := account.Reserve(plan[s.Name], s.Size); {
+		case servers > 0 && s.Replicas > servers:
+			return &publish.StreamError{
+				Stream: s.Name, Reason: fmt.Sprintf("its %d replicas need as many servers, and NATS has %d", s.Replicas, servers),
+				Fix: "lower streams[].replicas, or add servers to the cluster",
+			}
+		case limit == natstier.Replicas:
+			return &publish.StreamError{Stream: s.Name, Reason: why, Fix: natstier.Advice(info, servers == 1)}
+		case limit != natstier.NoLimit:
+			return &publish.StreamError{Stream: s.Name, Reason: why, Fix: "change the stream's settings, or the limits that `nats account info` shows"}
+		}
 	}
 	return nil
 }

@@ -301,17 +301,18 @@ func HasAggregate(r *Row) bool { return r.Event.AggregateID != nil && r.Event.Ag
 func (r *Row) HasLeft() bool { return r.Pub.First != nil && r.Pub.Begun }
 
 // Content returns the columns and values from which a parked row is published later. Without any, it is read from its table again.
-func (r *Row) Content() ([]event.Column, decoder.Tuple) {
+func (r *Row) Content() (columns []event.Column, values decoder.Tuple) {
 	switch {
 	case r.hasOmissions:
 		return nil, nil
 	case r.unmapped != nil:
-		return r.unmapped.columns, r.unmapped.values
+		columns, values = r.unmapped.columns, r.unmapped.values
 	case r.HasLeft():
-		return r.contentWithoutPrevious()
+		columns, values = r.contentWithoutPrevious()
 	default:
-		return r.Event.Row()
+		columns, values = r.Event.Row()
 	}
+	return columns, r.Event.WithoutCredentials(columns, values)
 }
 
 // contentWithoutPrevious leaves out where the feature was, so that a retry does not announce its departure again.

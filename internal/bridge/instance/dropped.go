@@ -52,9 +52,9 @@ func describeAbsent(o *source.Outbox, t slot.FeatureTable) string {
 	table := "feature table " + o.Features.Table + " of outbox " + o.Table.Name
 	switch {
 	case t.Dropped:
-		return table + " was dropped, so events are published without a geometry; restore the table, or remove the outbox from outboxes and restart the bridge"
+		return table + " was dropped, so events are parked; restore the table, or discard them, remove the outbox from outboxes and restart the bridge"
 	case t.Absent:
-		return table + " does not exist, so events are not published; give it its name back, or correct feature.table and restart the bridge"
+		return table + " does not exist, so events are parked; give it its name back, or correct feature.table and restart the bridge"
 	}
 	return ""
 }

@@ -30,6 +30,9 @@ type Preparer struct {
 	// OnRefused is called if PostgreSQL refuses the look-ups of an outbox, whose rows then get a *RefusedLookupError. If it is nil,
 	// the refusal is an error of Prepare.
 	OnRefused func(*source.Outbox)
+	// AwaitsTable is asked first if the feature table of an outbox does not exist. If it returns true, the rows are parked until their
+	// features are found: see LacksFeature. It may be nil.
+	AwaitsTable func(context.Context, *source.Outbox) (bool, error)
 
 	outboxes []*source.Outbox
 	budget   *inflight.Budget
@@ -370,7 +373,7 @@ func (p *Preparer) lookUpBatch(ctx context.Context, batch []*lookup.Row) (int, e
 	p.metrics.LookupsByPrimary.Add(float64(p.Lookup.ByPrimary()))
 	for _, l := range batch {
 		// An entry that only carries a feature's previous geometry is not counted as a looked-up row.
-		if (!l.Given || l.Version != nil) && !IsRefusedLookup(l.Unreadable) {
+		if (!l.Given || l.Version != nil) && !IsRefusedLookup(l.Unreadable) && !LacksFeature(l.Unreadable) {
 			p.metrics.LookupRows.WithLabelValues(string(l.Feature.Status)).Inc()
 		}
 	}

@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"sync/atomic"
 
-	"github.com/tidegate-cdc/tidegate/internal/accounting/stale"
 	"github.com/tidegate-cdc/tidegate/internal/accounting/tally"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/liveness"
@@ -61,8 +60,6 @@ type Resources struct {
 	OwesComparison atomic.Bool
 	// Tally counts the stored rows for verification.
 	Tally *tally.Tally
-	// Samples holds some inserts, which are compared with their committed rows.
-	Samples *stale.Samples
 	// Began is called when a session begins to publish.
 	Began func()
 	// HasRun is set if a session has begun to publish, or to stand by, since the last error.
@@ -91,7 +88,6 @@ func NewResources(src *source.Source) *Resources {
 		Stall:   liveness.NewStallDetector(),
 		Stats:   metrics.NewStats(),
 		Tally:   &tally.Tally{},
-		Samples: stale.NewSamples(),
 		Began:   func() {},
 		Guard:   src.NewGuard(),
 		contest: &contest{},
@@ -120,7 +116,7 @@ func (r *Resources) Fork() (*Resources, error) {
 	return &Resources{
 		Source: src, Config: src.Config, Log: src.Log, Conn: r.Conn, Checkpoints: r.Checkpoints, Bucket: r.Bucket, Link: r.Link, Stall: r.Stall,
 		Health: r.Health, Metrics: r.Metrics, Stats: r.Stats, Tally: r.Tally, Began: r.Began, Guard: r.Guard, contest: r.contest, damage: r.damage,
-		layers: r.layers, Samples: r.Samples, Permissions: r.Permissions,
+		layers: r.layers, Permissions: r.Permissions,
 	}, nil
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/state/kvrecord"
@@ -29,8 +30,8 @@ type LostRecords struct {
 	// only those whose stream is in Streams.
 	keys          map[kvrecord.Record[batchRecord]]savedRecord
 	streamRecords []lostStreamRecord
-	// parked holds the entries of the rows that are parked or being retried, for the outboxes that publish to one of Streams. Remove
-	// releases them: see forgetParked.
+	// parked holds the entries of the rows that are parked or being retried, for the outboxes that publish to one of Streams. See
+	// ReleaseMarked.
 	parked []*parking.Row
 }
 
@@ -129,17 +130,33 @@ func (l *LostRecords) has(stream string) bool {
 	return slices.ContainsFunc(l.Streams, func(lost *publish.LostError) bool { return lost.Stream == stream })
 }
 
-// forgetParked sets the entries in l.parked to Released, so that they block no row. A restored bucket may still list a row as parked that
-// was published and marked after the backup. A retry would not find it among the unpublished rows, and would take it for discarded.
-// A row that still cannot be published is not lost: it is unmarked in its table, and the next batch parks it again.
-func (l *LostRecords) forgetParked(ctx context.Context, conn *publish.Conn) error {
+// ReleaseMarked sets the entries in l.parked whose rows are marked to Released, so that they block no row. A restored bucket may still list a
+// row as parked that was published and marked after the backup. No retry would find it among the unpublished rows. The other entries stay,
+// because one may be the last copy of a row that was deleted or scrubbed.
+func (l *LostRecords) ReleaseMarked(ctx context.Context, src *source.Source, conn *publish.Conn) error {
+	if len(l.parked) == 0 {
+		return nil
+	}
+	sql, err := src.ConnectSQL(ctx, "setup")
+	if err != nil {
+		return err
+	}
+	defer source.CloseSQL(ctx, sql)
+
 	for _, r := range l.parked {
+		row, err := outboxsql.One(ctx, sql, src.Outbox(r.Table).Spec().Within(conn.MaxPayload()), []byte(event.KeyID(r.Key)), r.Key)
+		if err != nil && !outboxsql.NotOfType(err) {
+			return err
+		}
+		if !row.Done {
+			continue
+		}
 		var m event.Message
 		r.State = parking.Released
 		r.Fill(&m, conn.PutSubject, conn.MaxEntry())
-		_, err := conn.Put(ctx, parking.BucketKey(r.Source, r.Name), m.Body, r.Revision, m.Headers...)
+		_, err = conn.Put(ctx, parking.BucketKey(r.Source, r.Name), m.Body, r.Revision, m.Headers...)
 		if unlessChanged(err) != nil {
-			return err
+			return errorpolicy.FromNATS(err)
 		}
 	}
 	return nil
@@ -213,16 +230,13 @@ func lostAfter(stream string, end, before uint64) *publish.LostError {
 		"its last sequence is %d, and it was %d before: it was recreated or restored", end, before)}
 }
 
-// Remove lets the source resume after a loss. For the streams that have lost messages, it releases the parked rows, lowers the sequences
+// Remove lets the source resume after a loss. For the streams that have lost messages, it lowers the sequences
 // in the batch records, and empties the stream records. It overwrites records and deletes none, because a crash of NATS can bring back an
 // older value of a purged key (see parking.Settled).
 //
 // A bridge may have written a record since FindLostRecords. Such a batch record is left as it is. For a stream record, the error is
 // publish.ErrChanged.
 func (l *LostRecords) Remove(ctx context.Context, conn *publish.Conn) error {
-	if err := l.forgetParked(ctx, conn); err != nil {
-		return err
-	}
 	for key, next := range l.keys {
 		if !l.has(next.Stream) {
 			continue

@@ -3,7 +3,6 @@ package poller
 import (
 	"fmt"
 	"log/slog"
-	"maps"
 	"testing"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -79,15 +78,13 @@ func (s *accepting) recordStream(name string, r streamRecord) {
 	s.must(err)
 }
 
-// putEntry writes the entry of a row over a revision, and returns the new one.
-func (s *accepting) putEntry(table, name string, state parking.State, over uint64) uint64 {
+func (s *accepting) putEntry(table, name string, state parking.State) {
 	s.Helper()
 	var m event.Message
 	r := parking.Row{Source: "app", Table: table, Name: name, State: state}
 	r.Fill(&m, s.conn.PutSubject, s.conn.MaxEntry())
-	revision, err := s.conn.Put(s.Context(), parking.BucketKey("app", name), m.Body, over, m.Headers...)
+	_, err := s.conn.Put(s.Context(), parking.BucketKey("app", name), m.Body, 0, m.Headers...)
 	s.must(err)
-	return revision
 }
 
 func TestAnAcceptedLossChangesOnlyTheRecordsOfItsStream(t *testing.T) {
@@ -114,18 +111,16 @@ func TestAnAcceptedLossChangesOnlyTheRecordsOfItsStream(t *testing.T) {
 		s.recordBatch("public.a", part, after)
 	}
 	s.recordBatch("public.b", 0, 3)
-	s.putEntry("public.a", "parked", parking.Parked, 0)
-	s.putEntry("public.a", "discarded", parking.Discarded, 0)
-	s.putEntry("public.b", "intact", parking.Parked, 0)
-	s.putEntry("public.removed", "unconfigured", parking.Parked, 0)
-	revision := s.putEntry("public.a", "changed", parking.Parked, 0)
+	s.putEntry("public.a", "parked", parking.Parked)
+	s.putEntry("public.a", "discarded", parking.Discarded)
+	s.putEntry("public.b", "intact", parking.Parked)
+	s.putEntry("public.removed", "unconfigured", parking.Parked)
 
 	found := s.find()
 	if lost := found.Streams; len(lost) != 1 || lost[0].Stream != "A" || lost[0].From != 4 || lost[0].To != 9 {
 		t.Fatalf("the losses are %v, want the messages 4 to 9 of A", lost)
 	}
 	s.recordBatch("public.a", 3, 1)
-	s.putEntry("public.a", "changed", parking.Discarded, revision)
 	s.must(found.Remove(t.Context(), s.conn))
 
 	for _, c := range []struct {
@@ -138,16 +133,22 @@ func TestAnAcceptedLossChangesOnlyTheRecordsOfItsStream(t *testing.T) {
 		}
 	}
 
-	entries, err := parking.List(t.Context(), s.conn, "app")
+	if len(found.parked) != 1 || found.parked[0].Name != "parked" {
+		t.Errorf("the entries that may be released are %v", found.parked)
+	}
+}
+
+// Row 1 was published and marked after the bucket's backup. Row 2 was deleted, and row 3 is still unpublished.
+func TestAnAcceptedLossReleasesOnlyMarkedRows(t *testing.T) {
+	t.Parallel()
+	s, c := withParkedRows(t, bySequence, 3)
+	s.exec("UPDATE outbox SET published_at = now() WHERE id = '1'; DELETE FROM outbox WHERE id = '2'")
+	rows, err := parking.List(t.Context(), s.conn, "app")
 	s.must(err)
-	got := map[string]parking.State{}
-	for _, r := range entries {
-		got[r.Name] = r.State
-	}
-	want := map[string]parking.State{
-		"parked": parking.Released, "discarded": parking.Discarded, "changed": parking.Discarded, "intact": parking.Parked, "unconfigured": parking.Parked,
-	}
-	if !maps.Equal(got, want) {
-		t.Errorf("the entries are %v, want %v", got, want)
+	s.must((&LostRecords{parked: rows}).ReleaseMarked(t.Context(), c.res.Source, s.conn))
+
+	s.must(c.parked.load(t.Context()))
+	if len(c.parked.rows) != 2 || s.entryWithID(c, "1") != nil {
+		t.Errorf("the entries are %v, want those of rows 2 and 3", c.parked.rows)
 	}
 }

@@ -64,6 +64,9 @@ type chores struct {
 	retriedAt, triedLockedAt time.Time
 	// followedAt is when followAddress last looked for a switchover. At first it is the start of the session.
 	followedAt time.Time
+	// found gets the result of the search that startFinding has begun. It is nil if there is none. foundAt is when the last one ended.
+	found   chan []string
+	foundAt time.Time
 }
 
 // open checks the outboxes, and opens the first worker. found holds the definitions of the outboxes. A restart calls it beside its question.
@@ -169,7 +172,11 @@ func (c *chores) beforePass(ctx context.Context) (done passResult, err error) {
 	if err != nil {
 		return done, fmt.Errorf("carry out requests of commands: %w", err)
 	}
-	done.published = done.published || changed
+	retried, err := c.retryFoundFeatures(ctx)
+	if err != nil {
+		return done, fmt.Errorf("retry parked rows: %w", err)
+	}
+	done.published = done.published || changed || retried
 	return done, c.checkClashes(ctx)
 }
 

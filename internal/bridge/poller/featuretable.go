@@ -3,19 +3,22 @@ package poller
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/tidegate-cdc/tidegate/internal/geo/lookup"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/bucket"
 	"github.com/tidegate-cdc/tidegate/internal/pg/slotlock"
 	"github.com/tidegate-cdc/tidegate/internal/process/health"
+	"github.com/tidegate-cdc/tidegate/internal/source"
+	"github.com/tidegate-cdc/tidegate/internal/state/parking"
 )
 
-// If an outbox's feature table was dropped, its features are gone, and its events are published without a geometry. If the table was only
-// renamed, they must wait, because consumers remove a feature that is called missing. Only the table's OID tells these apart, so the
-// mapping record keeps it.
+// If an outbox's feature table was dropped, its rows are parked until their features are found, because the table that replaces it may
+// be empty at first. If the table was only renamed, the outbox is set back, and goes on when it has its name again. Only the table's OID
+// tells these apart, so the mapping record keeps it.
 
 // seenFeatures identifies the feature table of an outbox. It is stored as JSON. It is zero for a view or a foreign table, because
 // dropping one removes no feature.
@@ -65,8 +68,8 @@ func (t *table) followFeatureTable(ctx context.Context) error {
 	t.featuresAt = time.Now()
 	why := ""
 	if dropped {
-		why = "table " + now.Name + " was dropped, so the events of " + t.Table.Name + " are published without a geometry; " +
-			"restore the table, or remove the outbox from outboxes once it has no pending rows"
+		why = "table " + now.Name + " was dropped, so the events of " + t.Table.Name + " are parked; " +
+			"restore the table, or discard them, and remove the outbox from outboxes once it has no pending rows"
 	}
 	t.res.Health.Degrade(health.ProblemFeatures+" "+t.Table.Name, why)
 	if now == t.seenFeatures {
@@ -87,15 +90,62 @@ func (t *table) followFeatureTable(ctx context.Context) error {
 	return nil
 }
 
-// isDropped is lookup.Lookup.IsDropped. It runs while the worker sends rows of the outbox that has these features.
-func (w *worker) isDropped(ctx context.Context, features *lookup.Table) (dropped bool, err error) {
-	for _, t := range w.tables {
-		if t.Features == features {
-			err = w.db.withSQL(ctx, func() (err error) {
-				_, dropped, err = t.readFeatureTable(ctx)
-				return err
-			})
-		}
-	}
+// hasDroppedFeatures is instance.Preparer.AwaitsTable. It runs while the worker sends rows of the outbox. Another table may have got the
+// name since the look-up.
+func (w *worker) hasDroppedFeatures(ctx context.Context, o *source.Outbox) (dropped bool, err error) {
+	t := w.tables[slices.IndexFunc(w.tables, func(t *table) bool { return t.Outbox == o })]
+	err = w.db.withSQL(ctx, func() error {
+		now, gone, err := t.readFeatureTable(ctx)
+		dropped = gone || now != t.seenFeatures
+		return err
+	})
 	return dropped, err
+}
+
+// retryFoundFeatures retries the rows that were parked without their feature table, and whose features are there now. It searches in the
+// background, because a table may be locked while it is filled, and a later call takes the result. It reports whether it has retried a row.
+func (c *chores) retryFoundFeatures(ctx context.Context) (retried bool, err error) {
+	if c.found == nil {
+		c.startFinding(ctx)
+		return false, nil
+	}
+
+	var names []string
+	select {
+	case names = <-c.found:
+		c.found, c.foundAt = nil, time.Now()
+	default:
+	}
+	for _, name := range names {
+		entry := c.parked.named(name)
+		if entry == nil || !bucket.AwaitsFeature(entry) {
+			continue
+		}
+		if t := c.requests.tableOf(entry); !t.agreed || c.setbacks.has(t) {
+			continue
+		}
+		step, err := c.requests.advance(ctx, parking.Retry, entry, true)
+		if err != nil {
+			return retried, c.requests.containFor(ctx, entry, err)
+		}
+		c.res.Health.Beat()
+		retried = retried || step.changed
+	}
+	return retried, nil
+}
+
+func (c *chores) startFinding(ctx context.Context) {
+	if time.Since(c.foundAt) < bucket.FindFeaturesEvery {
+		return
+	}
+	c.foundAt = time.Now()
+	var wanted bucket.WantedFeatures
+	for _, entry := range c.parked.rows {
+		wanted.Add(entry)
+	}
+	if len(wanted) > 0 {
+		found := make(chan []string, 1)
+		go func() { found <- wanted.Find(ctx, c.res.Source) }()
+		c.found = found
+	}
 }

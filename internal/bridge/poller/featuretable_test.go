@@ -46,18 +46,19 @@ func (e *pollEnv) wantGeometries(want ...string) {
 	}
 }
 
-func TestEventsOfADroppedFeatureTableArePublishedWithoutAGeometry(t *testing.T) {
+func TestADroppedFeatureTableIsKnownAfterARestart(t *testing.T) {
 	t.Parallel()
 	e, config, b := withFeatures(t, "features")
-	testkit.Exec(t, e.URL, insertFeatureEvent+"DROP TABLE features CASCADE")
-	e.wantGeometries("ok", "missing")
 	noError(t, b.stop())
 
-	testkit.Exec(t, e.URL, insertFeatureEvent)
+	testkit.Exec(t, e.URL, insertFeatureEvent+"CREATE TABLE import AS TABLE features; GRANT SELECT ON import TO PUBLIC; DROP TABLE features CASCADE")
 	b = e.start(config)
-	e.wantGeometries("ok", "missing", "missing")
 	b.awaitRestriction("features public.feature_outbox", true)
+	b.awaitRestriction("parked", true)
 	b.awaitReady()
+
+	testkit.Exec(t, e.URL, "ALTER TABLE import RENAME TO features")
+	e.wantGeometries("ok", "ok")
 }
 
 func TestAFeatureTableThatIsNotDroppedStopsOnlyItsOutbox(t *testing.T) {

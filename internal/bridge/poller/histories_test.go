@@ -228,8 +228,8 @@ func TestALossOfAnotherInstanceIsFoundAndAccepted(t *testing.T) {
 	s.must(lost.Remove(t.Context(), s.conn))
 	s.must(watched.checkFully(t.Context(), idle.tables[0].Stream))
 	s.must(idle.parked.load(t.Context()))
-	if watched.lostUpTo() != 1 || len(idle.parked.rows) > 0 {
-		t.Errorf("messages count as lost up to %d, and %d rows as parked; want 1 and 0", watched.lostUpTo(), len(idle.parked.rows))
+	if watched.lostUpTo() != 1 || len(idle.parked.rows) != 1 {
+		t.Errorf("messages count as lost up to %d, and %d rows as parked; want 1 and 1", watched.lostUpTo(), len(idle.parked.rows))
 	}
 }
 

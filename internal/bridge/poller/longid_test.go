@@ -22,8 +22,8 @@ func TestRetryOfARowWithAVeryLongID(t *testing.T) {
 			stored       []int
 		}{
 			{"corrected", `UPDATE outbox SET payload = '{"key": "a"}' WHERE seq = 1`, parking.Waiting, []int{1, 2}},
-			{"shortened", `UPDATE outbox SET payload = '{"key": "a"}', id = 'short' WHERE seq = 1`, parking.Discarded, []int{1, 2}},
-			{"deleted", "DELETE FROM outbox WHERE seq = 1", parking.Discarded, []int{2}},
+			{"shortened", `UPDATE outbox SET payload = '{"key": "a"}', id = 'short' WHERE seq = 1`, parking.Parked, []int{1, 2}},
+			{"deleted", "DELETE FROM outbox WHERE seq = 1", parking.Parked, []int{2}},
 		} {
 			t.Run(fmt.Sprint(c.name, " with ", mapping), func(t *testing.T) {
 				t.Parallel()
@@ -43,9 +43,14 @@ func TestRetryOfARowWithAVeryLongID(t *testing.T) {
 				}
 
 				s.exec(c.change)
-				s.must(p.chores.requests.retryOrDiscardRow(t.Context(), entry, false))
+				_, err = p.chores.requests.advance(t.Context(), parking.Retry, entry, true)
+				s.must(err)
 				if state := s.entryWithID(p, shown).State; state != c.state {
 					t.Errorf("after a retry the row is %s, want %s", state, c.state)
+				}
+				if c.state == parking.Parked {
+					_, err = p.chores.requests.advance(t.Context(), parking.Discard, entry, true)
+					s.must(err)
 				}
 				s.drain(p, 100)
 				s.wantStored(map[string][]int{"a": c.stored})

@@ -76,6 +76,8 @@ func TestParkedRowIsToldFromOthersWithItsOrderValue(t *testing.T) {
 	e.WantEvents("a", "1")
 	testkit.Exec(t, e.URL, "DELETE FROM outbox WHERE event_type = '2'")
 	e.RequestAndWait(parking.Retry, "2")
+	e.WantStates("parked 2")
+	e.RequestAndWait(parking.Discard, "2")
 	e.WantEvents("a", "1 3")
 	e.WantStates("discarded 2")
 }

@@ -148,16 +148,27 @@ func TestLargeRowsArePublishedInParts(t *testing.T) {
 	e.wantUnpublished("")
 }
 
-func TestRetryOfADeletedRowReleasesItsAggregate(t *testing.T) {
+func TestRetryOfADeletedOrMarkedRowLeavesItParked(t *testing.T) {
 	t.Parallel()
 	e := newParkingEnv(t)
 	e.start(pollConfig)
 	e.Insert("a", 1, 2000)
 	e.Insert("a", 2, 10)
 	e.WantStates("parked 1")
-	testkit.Exec(t, e.URL, "DELETE FROM outbox WHERE event_type = '1'")
-	if why := e.RequestAndWait(parking.Retry, "1"); !strings.Contains(why, "deleted in its table") {
-		t.Errorf("refused: %q", why)
+	for _, change := range []string{"UPDATE outbox SET published_at = now()", "DELETE FROM outbox"} {
+		testkit.Exec(t, e.URL, change+" WHERE event_type = '1'")
+		if why := e.RequestAndWait(parking.Retry, "1"); !strings.Contains(why, "deleted from table public.outbox, marked there") {
+			t.Errorf("%s: refused: %q", change, why)
+		}
+		e.WantStates("parked 1")
+	}
+	kept, err := parking.Load(t.Context(), e.Operator(), "app", e.RowsIn(parking.Parked)[0].Name)
+	if err != nil || len(kept.Content.Values) == 0 {
+		t.Errorf("the values are not kept: %v", err)
+	}
+
+	if why := e.RequestAndWait(parking.Discard, "1"); why != "" {
+		t.Errorf("the discard is refused: %q", why)
 	}
 	e.WantEvents("a", "2")
 }

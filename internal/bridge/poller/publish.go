@@ -201,7 +201,7 @@ func (s *sender) enqueue(ctx context.Context, b *batch, from, to int) error {
 	return nil
 }
 
-// refuseScrubbed makes a parked row Unpublishable if its payload has become NULL since it was parked.
+// refuseScrubbed makes a parked row Unpublishable if its payload has become empty since it was parked.
 func (s *sender) refuseScrubbed(ctx context.Context, r *row) error {
 	if r.parked == nil || r.Pub.Done || !r.parked.State.Unresolved() {
 		return nil
@@ -269,7 +269,7 @@ func (s *sender) park(r *row, now time.Time) {
 		log.Error("retry failed: the row stays parked")
 		entry.Queue, entry.ParkedAt = r.parked.Queue, r.parked.ParkedAt
 	}
-	if !errors.Is(r.Unpublishable, bucket.ErrScrubbed) { // NULL in the entry would let the next retry publish the row
+	if !errors.Is(r.Unpublishable, bucket.ErrScrubbed) { // an empty payload in the entry would let the next retry publish the row
 		entry.Content.Columns, entry.Content.Values = r.Content()
 	}
 	s.write(entry, now)

@@ -141,8 +141,8 @@ func (q *requests) postponedTo(ctx context.Context, entry *parking.Row) (string,
 	return row.NotBefore, err
 }
 
-// hasUnpublished reports whether the row of a parked entry is still in its table and unpublished. A retry discards the entry
-// if it is not. Several rows may have the entry's order value, so the id is compared too. It uses a transaction of its own.
+// hasUnpublished reports whether the row of a parked entry is still in its table and unpublished. Several rows may have the
+// entry's order value, so the id is compared too. It uses a transaction of its own.
 func (t *table) hasUnpublished(ctx context.Context, entry *parking.Row) (found bool, err error) {
 	if err := t.db.begin(ctx); err != nil {
 		return false, err

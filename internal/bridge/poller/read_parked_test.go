@@ -32,7 +32,7 @@ func TestListedRowsAreNotReadWhileTheyWait(t *testing.T) {
 		t.Errorf("the rows %v are read, want %v", got, want)
 	}
 
-	// A retry discards an entry whose row is not found. A row without an id is found by its order value alone.
+	// A retry refuses an entry whose row is not found. A row without an id is found by its order value alone.
 	s.exec("UPDATE outbox SET id = NULL WHERE id = '1'")
 	for key, want := range map[string]bool{"": true, "1": false} {
 		found, err := outbox.hasUnpublished(ctx, &parking.Row{Key: key, Name: "other", RowIdentity: 1})

@@ -145,7 +145,7 @@ func (q *requests) retryOrDiscard(ctx context.Context, r *request) (changed, don
 			}
 		case entry.State == parking.Discarded:
 			if r.Action == parking.Retry {
-				answer.Refused[i] = parking.RefusedAlready(parking.Discarded) + ", or was marked or deleted in its table"
+				answer.Refused[i] = parking.RefusedAlready(parking.Discarded)
 			}
 		case entry.IsAsSeen(ref) && r.Action == parking.Retry && t == nil:
 			answer.Refused[i] = parking.RefusedUnconfigured(entry.Table)
@@ -156,25 +156,16 @@ func (q *requests) retryOrDiscard(ctx context.Context, r *request) (changed, don
 		case t != nil && (r.Action == parking.Retry && entry.IsAsSeen(ref) || entry.State == parking.Waiting) && q.setbacks.has(t):
 			// The next step reads the row's table, which is locked or has failed. Discarding a parked row needs only the bucket.
 			answer.Done = false
-		case entry.IsAsSeen(ref):
-			answer.Done = false
-			// A row whose retry is under way is not discarded, because a batch may be publishing it. The exception is a row of a table that is not
-			// configured, which no batch reads.
-			discard := r.Action == parking.Discard && (entry.State == parking.Parked || t == nil)
-			if err := q.retryOrDiscardRow(ctx, entry, discard); err != nil {
-				return changed, false, q.containFor(ctx, entry, err)
-			}
-			changed = true
-		case entry.State == parking.Waiting:
-			due, err := q.postponedTo(ctx, entry)
+		case entry.IsAsSeen(ref) || entry.State == parking.Waiting:
+			step, err := q.advance(ctx, r.Action, entry, entry.IsAsSeen(ref))
 			if err != nil {
 				return changed, false, q.containFor(ctx, entry, err)
 			}
-			if due == "" {
-				// The retry was requested, but no batch has tried the row yet. A later call looks again.
+			changed = changed || step.changed
+			if step.refused == "" {
 				answer.Done = false
 			} else {
-				answer.Refused[i] = "it is not due until " + due + ", and will be tried again then"
+				answer.Refused[i] = step.refused
 			}
 		case r.Action == parking.Retry:
 			// The retry has failed, and the row was parked again.
@@ -224,21 +215,61 @@ func everyPartition() (all []int32) {
 	return all
 }
 
-// retryOrDiscardRow sets the state of an entry to Discarded, or to Waiting for a retry. If another instance has changed the
-// entry meanwhile, it does nothing. A retry also ends as Discarded if the row was marked or deleted by hand. No batch would
-// read that row, so the entry would wait for ever.
-func (q *requests) retryOrDiscardRow(ctx context.Context, entry *parking.Row, discard bool) error {
-	state := parking.Discarded
-	if !discard {
-		unpublished, err := q.tableOf(entry).hasUnpublished(ctx, entry)
-		if err != nil {
-			return err
-		}
-		if unpublished {
-			state = parking.Waiting
-		}
+// rowStep is the result of advance. Unless the row is refused, its request stays open.
+type rowStep struct {
+	changed bool
+	refused string
+}
+
+// advance takes the next step for an entry that is as the command saw it, or whose retry is under way.
+//
+// No batch reads a row that was deleted or marked by hand. Its entry may be the event's last copy, so it stays parked until an operator
+// discards it. A parked entry is not written for that, because a write may leave out its values: see fillEntry.
+func (q *requests) advance(ctx context.Context, action parking.Action, entry *parking.Row, asSeen bool) (rowStep, error) {
+	t, discard := q.tableOf(entry), asSeen && action == parking.Discard
+	// A row whose retry is under way is not discarded, because a batch may be publishing it. The exception is a row that no batch reads.
+	if discard && (entry.State == parking.Parked || t == nil) {
+		return q.setState(ctx, entry, parking.Discarded)
 	}
-	return unlessChanged(q.parked.amend(ctx, entry, func(r *parking.Row) { r.State, r.Remapped = state, 0 }))
+	if t == nil || !t.agreed { // another instance may find the row
+		return rowStep{}, nil
+	}
+
+	switch unpublished, err := t.hasUnpublished(ctx, entry); {
+	case err != nil:
+		return rowStep{}, err
+	case !unpublished && discard:
+		return q.setState(ctx, entry, parking.Discarded)
+	case !unpublished && entry.State == parking.Waiting: // if a batch has just published it, the entry has changed, and this does nothing
+		return q.setState(ctx, entry, parking.Parked)
+	case !unpublished:
+		return rowStep{refused: refusedGone(entry)}, nil
+	case asSeen:
+		return q.setState(ctx, entry, parking.Waiting)
+	}
+
+	// The retry was requested, but no batch has tried the row yet.
+	due, err := q.postponedTo(ctx, entry)
+	if err != nil || due == "" {
+		return rowStep{}, err
+	}
+	return rowStep{refused: "it is not due until " + due + ", and will be tried again then"}, nil
+}
+
+// refusedGone says why a row that hasUnpublished does not find is not retried.
+func refusedGone(entry *parking.Row) string {
+	return "it was deleted from table " + entry.Table + ", marked there, or given another id or order: undo that and retry the row, or discard it"
+}
+
+// setState changes the state of an entry. If another instance has changed the entry meanwhile, it does nothing.
+func (q *requests) setState(ctx context.Context, entry *parking.Row, state parking.State) (rowStep, error) {
+	err := q.parked.amend(ctx, entry, func(r *parking.Row) {
+		r.State, r.Remapped = state, 0
+		if state == parking.Parked {
+			r.Reason = refusedGone(entry)
+		}
+	})
+	return rowStep{changed: true}, unlessChanged(err)
 }
 
 // findStoredRows searches the stream for requested rows that were stored after the command found them missing. A repair

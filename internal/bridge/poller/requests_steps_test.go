@@ -71,11 +71,13 @@ func TestTheNextStepOfARetryOrDiscard(t *testing.T) {
 	// Another instance has changed the entry since this one read it.
 	outdated := s.changeEntry(c, "1", func(r *parking.Row) { r.Table, r.State = ours, parking.Parked })
 	s.changeEntry(c, "1", func(r *parking.Row) { r.State = parking.Waiting })
-	s.must(c.chores.requests.retryOrDiscardRow(ctx, outdated, true))
+	_, err := c.chores.requests.setState(ctx, outdated, parking.Discarded)
+	s.must(err)
 	if state := s.entryWithID(c, "1").State; state != parking.Waiting {
 		t.Errorf("a row that another instance retries is %s", state)
 	}
-	s.must(c.chores.requests.retryOrDiscardRow(ctx, &parking.Row{Source: "app", Name: "gone"}, true))
+	_, err = c.chores.requests.setState(ctx, &parking.Row{Source: "app", Name: "gone"}, parking.Discarded)
+	s.must(err)
 
 	// An error of a row's table stops only that outbox, if there are others.
 	c.addTable(outbox)
@@ -90,6 +92,36 @@ func TestTheNextStepOfARetryOrDiscard(t *testing.T) {
 		if (err == nil) != kept.want || c.setbacks.has(outbox) != kept.want {
 			t.Errorf("%+v: the session gets %v", kept, err)
 		}
+	}
+}
+
+// The row leaves the table after its retry has begun, and before a batch has read it.
+func TestARetryUnderWayEndsIfItsRowIsDeleted(t *testing.T) {
+	t.Parallel()
+	s, c := withParkedRows(t, bySequence, 1)
+	step := func(r *request) (done bool) {
+		_, err := c.parked.refresh(t.Context())
+		s.must(err)
+		_, done, err = c.chores.requests.retryOrDiscard(t.Context(), r)
+		s.must(err)
+		return done
+	}
+	ask := func(action parking.Action, revision uint64) *request {
+		return &request{&parking.Request{Action: action, Rows: []parking.Ref{s.entryWithID(c, "1").Ref()}}, revision}
+	}
+
+	retry := ask(parking.Retry, 1000)
+	step(retry)
+	s.exec("DELETE FROM outbox")
+	step(retry)
+	if entry := s.entryWithID(c, "1"); !step(retry) || entry.State != parking.Parked || s.answerTo(retry.revision).Refused[0] != refusedGone(entry) {
+		t.Errorf("the row is %s, and the answer is %+v", entry.State, s.answerTo(retry.revision))
+	}
+
+	s.changeEntry(c, "1", func(r *parking.Row) { r.State = parking.Waiting })
+	step(ask(parking.Discard, 1001))
+	if state := s.entryWithID(c, "1").State; state != parking.Discarded {
+		t.Errorf("after a discard the row is %s", state)
 	}
 }
 

@@ -58,7 +58,8 @@ func (w *worker) open(ctx context.Context) error {
 		return err
 	}
 	if l := w.sender.lookup; l != nil {
-		l.IsDropped, l.YieldsToLocks = w.isDropped, len(w.tables) > 1 && !w.res.ForCommand
+		l.YieldsToLocks = len(w.tables) > 1 && !w.res.ForCommand
+		w.sender.preparer.AwaitsTable = w.hasDroppedFeatures
 	}
 	return errorpolicy.FromNATS(w.parked.load(ctx))
 }

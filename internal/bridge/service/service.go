@@ -118,7 +118,7 @@ func (s *Service) Publish(ctx context.Context) error {
 		jobs = append(jobs, s.watchSlot)
 	}
 	if s.source.VerifiesNewRows() {
-		jobs = append(jobs, s.verifyNewRows, s.findStaleRows)
+		jobs = append(jobs, s.verifyNewRows)
 	}
 	if s.Relay.MayReplaceSlot() && !s.source.Polls() {
 		jobs = append(jobs, s.finishReplays)

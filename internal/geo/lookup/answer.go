@@ -147,7 +147,7 @@ func (s *session) complete(ctx context.Context, rows []*Row) error {
 			s.invisible = append(s.invisible, r)
 		}
 	}
-	if err := s.recheckAtMapEdge(ctx, rows); err != nil {
+	if err := s.recheckPublished(ctx, rows); err != nil {
 		return err
 	}
 	return s.writeProperties(ctx, rows)

@@ -13,7 +13,8 @@ import (
 // ErrNoPostGIS is wrapped by the error of a look-up in a database without that extension.
 var ErrNoPostGIS = errors.New("the database has no PostGIS")
 
-var errNoTable = errors.New("the table does not exist")
+// ErrNoTable is wrapped by the error of a look-up in a table that does not exist.
+var ErrNoTable = errors.New("the table does not exist")
 
 // catalog is what the statements need from the server's catalog.
 type catalog struct {
@@ -96,7 +97,7 @@ func (s *session) columnType(ctx context.Context, t *Table, column string) (stri
 	drift := &exitcode.Error{Code: exitcode.Drift, Hint: "correct feature." +
 		"table, .id, .version, .geometry and .properties of the outbox in the configuration, or restore the table"}
 	if table == "" {
-		drift.Err = fmt.Errorf("look up %s: %w", t.Table, errNoTable)
+		drift.Err = fmt.Errorf("look up %s: %w", t.Table, ErrNoTable)
 	} else {
 		drift.Err = fmt.Errorf("look up %s: column %q does not exist", t.Table, column)
 	}

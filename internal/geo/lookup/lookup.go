@@ -71,6 +71,8 @@ type Row struct {
 	// SQLState is set if PostgreSQL could read nothing of the feature, as when a view fails to compute one of its columns.
 	SQLState string
 
+	// geography is set if the edges of the feature are great circles.
+	geography bool
 	// postponed is set if the last round has ended before this row.
 	postponed bool
 	// json is the GeoJSON that Next has written last, even if the caller has taken it out of Feature.
@@ -94,9 +96,6 @@ func (r *Row) statementKey() statementKey { return statementKey{r.Table, r.Given
 // Lookup holds a connection to the primary and, if configured, one to a replica. It reconnects when they break. Only Waiting
 // may be called concurrently with other methods.
 type Lookup struct {
-	// IsDropped is asked if the primary has no table of a name. If it returns true, the features of that table are missing. Otherwise, and
-	// if it is nil, the look-up fails.
-	IsDropped func(context.Context, *Table) (bool, error)
 	// YieldsToLocks makes Next return PostgreSQL's lock timeout, instead of waiting until a table is free.
 	YieldsToLocks bool
 	// Crashes may be replaced before the first look-up, to share it with other Lookups.
@@ -412,28 +411,12 @@ func (l *Lookup) queryPending(ctx context.Context, room int) error {
 			share -= share / 2
 		}
 		l.asking = group[0]
-		err := l.session.fillGroup(ctx, group, share)
-		if errors.Is(err, errNoTable) && l.IsDropped != nil {
-			err = l.fillIfDropped(ctx, group, err)
-		}
-		if err != nil {
+		if err := l.session.fillGroup(ctx, group, share); err != nil {
 			return err
 		}
 	}
 	l.pending = append(l.pending[:0], l.session.invisible...)
 	return nil
-}
-
-// fillIfDropped fills rows whose table does not exist as missing, if it was dropped. Otherwise it returns noTable.
-func (l *Lookup) fillIfDropped(ctx context.Context, rows []*Row, noTable error) error {
-	if dropped, err := l.IsDropped(ctx, rows[0].Table); err != nil || !dropped {
-		return cmp.Or(err, noTable)
-	}
-	for _, r := range rows {
-		fill(r, make([][]byte, columns))
-		r.postponed = false
-	}
-	return l.session.complete(ctx, rows)
 }
 
 // partition moves the rows with the same statementKey as the first row to the front, in their order, and returns their number.

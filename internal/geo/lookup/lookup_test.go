@@ -300,7 +300,7 @@ func TestGeographyAndValidityAreRead(t *testing.T) {
 		(2, 1, 'POLYGON((13.40 52.52,13.50 52.62,13.50 52.52,13.40 52.62,13.40 52.52))')`)
 	rows := []*lookup.Row{f.row("1", "1"), f.row("2", "1")}
 	f.batch(rows...)
-	wantJSON(t, rows[0].Feature, `{"type":"Polygon","coordinates":[[[-60,50],[60,50],[60,55],[-60,55],[-60,50]]]}`)
+	f.wantGreatCircles(t, "geom", rows[0])
 	if g := rows[0].Feature; !g.Valid || !g.HasValid || g.SourceSRID != 4326 {
 		t.Errorf("plain polygon: valid %v, known %v, SRID %d", g.Valid, g.HasValid, g.SourceSRID)
 	}

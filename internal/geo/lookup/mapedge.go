@@ -15,10 +15,17 @@ func atMapEdge(box [4]float64) bool {
 	return reachesAntimeridian || reachesPole || east-west > 180
 }
 
-// recheckAtMapEdge checks the GeoJSON of valid polygons at the edge of the map, because cutting them there can make them invalid.
-func (s *session) recheckAtMapEdge(ctx context.Context, rows []*Row) error {
+// recheckPublished checks the GeoJSON of polygons whose validity may differ from that of the stored shape. Cutting at the edge of the map can
+// make a valid one invalid. For a geography, the verdict on the stored shape says nothing there, or if edges are long.
+func (s *session) recheckPublished(ctx context.Context, rows []*Row) error {
 	for _, r := range rows {
-		if f := r.Feature; f.Valid && atMapEdge(f.BBox) && bytes.Contains(f.JSON, []byte("Polygon")) {
+		f := r.Feature
+		misjudged := r.geography && f.HasValid && (f.Bent || !f.HasBBox || atMapEdge(f.BBox))
+		mayBeHarmed := f.Valid && atMapEdge(f.BBox)
+		switch {
+		case misjudged && f.JSON == nil:
+			f.Valid, f.HasValid = false, false
+		case (misjudged || mayBeHarmed) && bytes.Contains(f.JSON, []byte("Polygon")):
 			if err := s.checkGeoJSON(ctx, s.catalogs[r.statementKey()].postgis, f); err != nil {
 				return err
 			}

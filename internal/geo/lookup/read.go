@@ -16,7 +16,7 @@ func fill(r *Row, values [][]byte) {
 	f := r.Feature
 	version := f.Version[:0] // its memory is reused
 	f.Reset()
-	r.SQLState = ""
+	r.SQLState, r.geography = "", isTrue(values[colGeography])
 	if !r.Given {
 		r.Values = bytes.Clone(values[colValues])
 	}
@@ -61,7 +61,7 @@ func encode(r *Row, ewkb []byte) {
 	f, t := r.Feature, r.Table
 	encoded, _ := encoders.Get().(*geometry.Feature)
 	defer encoders.Put(encoded)
-	if err := geometry.Encode(encoded, ewkb, geometry.Options{Point: t.Point, MaxBytes: t.MaxBytes}); err != nil {
+	if err := geometry.Encode(encoded, ewkb, geometry.Options{Point: t.Point, MaxBytes: t.MaxBytes, GreatCircles: r.geography}); err != nil {
 		f.Status = geometry.StatusUnsupported
 		return
 	}
@@ -70,7 +70,7 @@ func encode(r *Row, ewkb []byte) {
 	if encoded.JSON != nil {
 		r.json = append(buffers.Get(len(encoded.JSON)), encoded.JSON...)
 	}
-	f.Status, f.JSON = encoded.Status, r.json
+	f.Status, f.JSON, f.Bent = encoded.Status, r.json, encoded.Bent
 	f.BBox, f.HasBBox = encoded.BBox, encoded.HasBBox
 	f.Lon, f.Lat, f.HasPoint = encoded.Lon, encoded.Lat, encoded.HasPoint
 }

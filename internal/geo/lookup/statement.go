@@ -5,21 +5,24 @@ import (
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/internal/geometry"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 )
 
 // Result columns, in the order of both statements.
 const (
-	colOrdinal  = iota // int4, from 1
-	colSnapshot        // text, in the first row only
-	colFound           // bool, null = the feature is missing
-	colVersion         // text
-	colSRID            // int4, as stored; null = the geometry is null
-	colBig             // bool, larger than MaxBytes
-	colValid           // bool, null = unknown
-	colEWKB            // bytea in 4326, null = big, or cannot be transformed
-	colBroken          // bool, big and with invalid coordinates
-	colPlace           // bytea of six float8, only if big: see fillBig
-	colValues          // text: see Row.Values
+	colOrdinal   = iota // int4, from 1
+	colSnapshot         // text, in the first row only
+	colFound            // bool, null = the feature is missing
+	colVersion          // text
+	colSRID             // int4, as stored; null = the geometry is null
+	colBig              // bool, larger than MaxBytes
+	colValid            // bool, null = unknown
+	colEWKB             // bytea in 4326, null = big, or cannot be transformed
+	colBroken           // bool, big and with invalid coordinates
+	colPlace            // bytea of six float8, only if big: see fillBig
+	colValues           // text: see Row.Values
+	colGeography        // bool, the column is a geography
 	columns
 )
 
@@ -49,6 +52,7 @@ func (t *Table) sql(postgis, source string, checkValidity bool) string {
 	return strings.NewReplacer(
 		"{source}", source, "{gis}", postgis, "{spent}", spentBytes, "{maxLines}", strconv.FormatInt(t.maxLines(), 10),
 		"{assume}", strconv.Itoa(t.AssumeSRID), "{max}", strconv.Itoa(t.maxBytes()), "{point}", point, "{valid}", valid,
+		"{known}", pgcatalog.WithKnownHeights(postgis+".", "wanted"), "{geography}", t.isGeography(),
 	).Replace(`
 SELECT ord, CASE WHEN ord = 1 THEN pg_catalog.pg_current_snapshot()::text END,
        found, version, stored, big, valid, CASE WHEN NOT big THEN {gis}.ST_AsEWKB(geom) END,
@@ -59,11 +63,12 @@ SELECT ord, CASE WHEN ord = 1 THEN pg_catalog.pg_current_snapshot()::text END,
           FROM (SELECT seen, {gis}.{point}({gis}.ST_CollectionExtract(seen, {gis}.ST_Dimension(seen) + 1)) AS point
           FROM (SELECT CASE WHEN {gis}.ST_XMax(geom) - {gis}.ST_XMin(geom) > 180 THEN {gis}.ST_ShiftLongitude(geom) ELSE geom END AS seen
                 OFFSET 0) AS turned
-                OFFSET 0) AS measured) END, vals
-  FROM (SELECT ord, found, version, vals, stored, big, flat, {valid} AS valid,
+                OFFSET 0) AS measured) END, vals,
+       CASE WHEN kind <> 'POINT' THEN {geography} END
+  FROM (SELECT ord, found, version, vals, stored, kind, big, flat, {valid} AS valid,
                CASE WHEN srid = 4326 THEN {gis}.ST_SetSRID(wanted, 4326)
                     WHEN (SELECT true FROM {gis}.spatial_ref_sys AS r WHERE r.srid = flattened.srid)
-                    THEN {gis}.ST_Transform({gis}.ST_SetSRID(wanted, srid), 4326) END AS geom
+                    THEN {gis}.ST_Transform({gis}.ST_SetSRID({known}, srid), 4326) END AS geom
   FROM (SELECT *, CASE WHEN big THEN flat ELSE linear END AS wanted
   FROM (SELECT *, size > {max} OR {gis}.ST_MemSize(linear) > {maxLines} AS big,
                CASE WHEN kind NOT IN ('GEOMETRYCOLLECTION', 'POLYHEDRALSURFACE', 'TIN', 'TRIANGLE') THEN linear
@@ -88,6 +93,17 @@ SELECT ord, CASE WHEN ord = 1 THEN pg_catalog.pg_current_snapshot()::text END,
         OFFSET 0) AS placed`)
 }
 
+// isGeography returns the condition that the table's column is a geography, which its values do not show. It locks nothing, and is false if
+// the table is gone. PostgreSQL evaluates it once in a statement.
+func (t *Table) isGeography() string {
+	schema, name, _ := strings.Cut(t.Table, ".")
+	return `EXISTS (SELECT FROM pg_catalog.pg_attribute AS a WHERE a.attname = ` + pgquote.Literal(t.Geom) + `
+         AND a.attrelid = (SELECT c.oid FROM pg_catalog.pg_class AS c WHERE c.relname = ` + pgquote.Literal(name) + `
+             AND c.relnamespace = (SELECT n.oid FROM pg_catalog.pg_namespace AS n WHERE n.nspname = ` + pgquote.Literal(schema) + `))
+         AND (SELECT p.proname FROM pg_catalog.pg_proc AS p
+               WHERE p.oid = (SELECT y.typoutput::oid FROM pg_catalog.pg_type AS y WHERE y.oid = a.atttypid)) = 'geography_out')`
+}
+
 // spentBytes is the size of the rows that the statement has answered so far.
 const spentBytes = "COALESCE(NULLIF(pg_catalog.current_setting('tidegate.looked_up', true), ''), '0')::int8"
 
@@ -99,6 +115,6 @@ func (t *Table) maxLines() int64 { return 4 * int64(max(t.maxBytes(), 1<<20)) }
 func (t *Table) plainSQL(c catalog) string {
 	return strings.NewReplacer("{source}", c.oneByOne, "{gis}", c.postgis).Replace(`
 SELECT ord::int4, pg_catalog.pg_current_snapshot()::text,
-       t.found, t.version, {gis}.ST_SRID(t.geom::{gis}.geometry), false, NULL::bool, NULL::bytea, NULL::bool, NULL::bytea, t.vals
+       t.found, t.version, {gis}.ST_SRID(t.geom::{gis}.geometry), false, NULL::bool, NULL::bytea, NULL::bool, NULL::bytea, t.vals, NULL::bool
   FROM {source}`)
 }

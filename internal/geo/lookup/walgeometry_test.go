@@ -49,7 +49,7 @@ func TestWALGeometryYieldsTheSameResultAsALookup(t *testing.T) {
 	for _, r := range looked {
 		given = append(given, f.withGeometry(r))
 	}
-	f.exec("DROP TABLE features") // rows with a geometry do not need the table
+	f.exec("BEGIN; LOCK features") // rows with a geometry do not read the table
 	f.batch(given...)
 	for i, r := range looked {
 		if want, got := formatFeature(r.Feature), formatFeature(given[i].Feature); got != want {

@@ -97,6 +97,9 @@ func (a *Acceptance) applyPolled(ctx context.Context, lock *slotlock.Lock, gap *
 	if err := a.acceptUndone(ctx); err != nil {
 		return err
 	}
+	if err := a.lostRecords.ReleaseMarked(ctx, a.source, a.conn); err != nil {
+		return err
+	}
 	return errorpolicy.FromNATS(a.lostRecords.Remove(ctx, a.conn))
 }
 

@@ -28,9 +28,8 @@ func (a *Acceptance) checkDrift(ctx context.Context, cp *publish.Checkpoint) (*h
 
 	c := a.source.Slot
 	fix := incident.Statement{SQL: unfit.Fix, Why: unfit.Error(), Overwrites: unfit.Overwrites}
-	if errors.Is(err, slot.ErrPublicationMissing) {
-		fix.SQL = slot.CreatePublicationSQL(c.Publication, a.source.Remaining())
-	} else if !unfit.FixIsSQL {
+	isMissing := errors.Is(err, slot.ErrPublicationMissing)
+	if !isMissing && !unfit.FixIsSQL {
 		return nil, nil, err
 	}
 	a.refuse(err)
@@ -40,6 +39,13 @@ func (a *Acceptance) checkDrift(ctx context.Context, cp *publish.Checkpoint) (*h
 		return nil, nil, err
 	}
 	defer source.CloseSQL(ctx, sql)
+	if isMissing {
+		keyed, err := slot.AreKeyed(ctx, sql, a.source.Remaining())
+		if err != nil {
+			return nil, nil, err
+		}
+		fix.SQL = slot.CreatePublicationSQL(c.Publication, a.source.Remaining(), keyed)
+	}
 	may, err := a.mayPublish(ctx, sql, c.Publication, c.Tables)
 	if err != nil {
 		return nil, nil, err

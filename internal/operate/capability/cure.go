@@ -71,7 +71,7 @@ func (o *outbox) cure(ctx context.Context, q outboxsql.Querier) (*Cure, error) {
 		changes = append(changes, "add a column for the time of the insert")
 	}
 
-	order := o.orderBy(column)
+	order := o.order.LedBy(column)
 	index, err := o.index(ctx, q, column, order)
 	if err != nil {
 		return nil, err
@@ -157,32 +157,13 @@ func (o *outbox) suffices(column string) bool {
 	return !o.recoversGaps() || column != o.table.CreatedName()
 }
 
-// orderBy returns the order that begins with a column. The rows that are older than an added column all have 0 in it, so they keep
-// their former order behind it, unless equal values are ordered that way in any case.
-// A due column still comes before it. column need not exist yet.
-func (o *outbox) orderBy(column string) (order []string) {
-	t := o.table
-	if column == o.order.Lead() {
-		return o.order.Columns
-	}
-	if t.Due != "" {
-		order = []string{t.Due}
-	}
-	order = append(order, column)
-	former := slices.DeleteFunc(slices.Clone(t.OrderBy), func(name string) bool { return name == t.Due })
-	if t.Has(column) || slices.Equal(former, []string{t.CreatedName()}) {
-		return order
-	}
-	return append(order, former...)
-}
-
 // isDefault reports whether a column orders the rows without a change of the file.
 func (o *outbox) isDefault(column string) bool {
 	return column == outboxsql.Seq && len(o.table.OrderBy) == 0
 }
 
 // index returns the statements for the index that polling or verification needs after the change, if it is missing.
-// column is the one that will grow, and order the result of orderBy. Verification needs an index on column, and polling one in that order.
+// column is the one that will grow, and order the result of LedBy. Verification needs an index on column, and polling one in that order.
 func (o *outbox) index(ctx context.Context, q outboxsql.Querier, column string, order []string) ([]string, error) {
 	if !o.polled {
 		if o.hasFullIndex(column) {

@@ -167,13 +167,13 @@ SELECT n.nspname || '.' || c.relname, c.relpersistence = 'u',
  ORDER BY 1, a.attnum`
 
 // readPublished sets streamed and polled, at most one for each table. A publication counts as tidegate's if it has that name or publishes no
-// updates. Polling shows in the name of its index. After a switch of the source kind a table has both. It then counts as streamed if the database
+// deletes. Polling shows in the name of its index. After a switch of the source kind a table has both. It then counts as streamed if the database
 // has any slot of pgoutput.
 func readPublished(ctx context.Context, conn *pgx.Conn, tables []*relation) error {
 	const query = `SELECT name, listed AND (NOT indexed OR EXISTS (SELECT FROM pg_replication_slots WHERE database = current_database() AND plugin = 'pgoutput')), indexed
   FROM (SELECT n.nspname || '.' || c.relname AS name,
     EXISTS (SELECT FROM pg_publication_rel r JOIN pg_publication p ON p.oid = r.prpubid WHERE r.prrelid = c.oid AND NOT p.puballtables
-      AND (p.pubname = 'tidegate' OR NOT p.pubupdate)) AS listed,
+      AND (p.pubname = 'tidegate' OR NOT p.pubdelete)) AS listed,
     EXISTS (SELECT FROM pg_index i JOIN pg_class x ON x.oid = i.indexrelid WHERE i.indrelid = c.oid
       AND (x.relname ~ '_polling_idx$' OR x.relname ~ '_unpublished_idx$' AND i.indkey[0] = 0)) AS indexed
     FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE c.relkind IN ('r', 'p')) AS s WHERE listed OR indexed`

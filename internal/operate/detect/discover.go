@@ -50,6 +50,8 @@ type Find struct {
 	NotPolled string
 	// Numbering is the SQL that adds a column for the order of the rows; "" if it is not needed.
 	Numbering string
+	// Awaits is the SQL of the answers that were chosen. The keys fit the table only after it has run.
+	Awaits []string
 	// Waits describes the rows that must not be published when they are written; "" if the table has none.
 	Waits string
 	Due   string // the column that holds a row until its time
@@ -61,8 +63,12 @@ type Find struct {
 	lacksAggregate      bool   // no column has the aggregate's type, or none its id
 	hasPositionTable    bool   // a note names the table in which its relay keeps its position
 	filtered            string // describes the rows that have to wait, and that the key only leaves out
+	followsFeatures     bool   // with a slot, it gets geometry: wal
 	isEventStore        bool   // see looksLikeEventStore
 
+	columnNames []string // of the table
+	// implied has keys that change no message today. The file gets those that Keys lacks.
+	implied map[string]any
 	// failures has those Notes that report an error of the search. The file does not get them.
 	failures []string
 }
@@ -119,6 +125,11 @@ func Outboxes(ctx context.Context, conn *pgx.Conn, schemas []string, named ...st
 		}
 		g.Own, _ = outboxsql.MadeByMigrate(ctx, conn, g.Table) // after an error it counts as the application's table
 		g.isEventStore = g.looksLikeEventStore()               // reads Own, which is false in all earlier steps
+		unmapAbsent(g)
+		askAdditions(ctx, conn, g)
+		if g.Kind == "feature" {
+			findPreviousPlace(ctx, conn, g, all)
+		}
 		finds = append(finds, g.Find)
 	}
 	slices.SortStableFunc(skipped, func(a, b Skipped) int { return strings.Compare(a.Table, b.Table) })
@@ -151,6 +162,9 @@ func newGuess(ctx context.Context, conn *pgx.Conn, t *relation) *guess {
 	g.isUnique = func(columns ...string) bool {
 		unique, _ := outboxsql.IsUnique(ctx, conn, t.Name, columns) // if that is unknown, the order stays approximate
 		return unique
+	}
+	for _, c := range t.columns {
+		g.columnNames = append(g.columnNames, c.Name)
 	}
 	g.Streamed, g.Polled = t.streamed, t.polled
 	g.Published = t.streamed || t.polled

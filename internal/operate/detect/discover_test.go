@@ -28,7 +28,7 @@ func open(t *testing.T, file string) (conn *pgx.Conn, sql string) {
 	return testkit.Connect(t, testkit.SharedPostgres(t).PlainDatabase(t)), string(text)
 }
 
-// search runs SQL, and then looks for outboxes.
+// search runs SQL, and then looks for outboxes. They are taken with the columns that they have.
 func search(t *testing.T, conn *pgx.Conn, sql string, named ...string) ([]detect.Find, []detect.Skipped) {
 	t.Helper()
 	if _, err := conn.Exec(t.Context(), sql); err != nil {
@@ -37,6 +37,9 @@ func search(t *testing.T, conn *pgx.Conn, sql string, named ...string) ([]detect
 	finds, skipped, err := detect.Outboxes(t.Context(), conn, nil, named...)
 	if err != nil {
 		t.Fatal(err)
+	}
+	for i := range finds {
+		detect.OfferNoColumn(&finds[i])
 	}
 	return finds, skipped
 }

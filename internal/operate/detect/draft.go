@@ -1,6 +1,7 @@
 package detect
 
 import (
+	"maps"
 	"slices"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
@@ -110,7 +111,10 @@ func (f *Find) Existing() string {
 // item returns the outbox as an item of the configuration's list.
 func (f *Find) item() config.DraftItem {
 	lasting := slices.DeleteFunc(slices.Clone(f.Notes), func(note string) bool { return slices.Contains(f.failures, note) })
-	item := config.DraftItem{Values: map[string]string{"table": f.Table}, Nested: f.Keys, Notes: lasting, Questions: f.Questions}
+	keys := map[string]any{}
+	maps.Copy(keys, f.implied)
+	maps.Copy(keys, f.Keys)
+	item := config.DraftItem{Values: map[string]string{"table": f.Table}, Nested: keys, Notes: lasting, Questions: f.Questions, Awaits: f.Awaits}
 	if f.Kind != "event" {
 		item.Values["kind"] = f.Kind
 	}

@@ -123,6 +123,10 @@ func (f Find) For(polls bool) Find {
 		f.Marks = f.Marks || q.Key == "published" // nothing is deleted before the answer
 	}
 
+	if f.followsFeatures && !polls {
+		f.Keys["geometry"] = "wal"
+	}
+
 	switch {
 	case polls:
 		f.waitForDue()

@@ -193,5 +193,5 @@ func (g *guess) noteNoRowSampled() {
 		why, when = "no row could be read", "one can"
 	}
 	g.note("No column gives a topic or an event type, and " + why + ". If " + g.payload.Name + " holds envelopes with a topic and a body, " +
-		"the subject and the body will be wrong. Run init again when " + when + ".")
+		"the subject and the body will be wrong. Delete the file and run init again when " + when + ".")
 }

@@ -39,9 +39,6 @@ func (g *guess) asFeature(all []*relation) bool {
 		g.setFeature(c, *features)
 		g.findTenantsOfFeatures()
 		askFeatures(&g.Find, g.t, id, all)
-		if t.column("previous_place") == nil && t.column("previous_routing_key") == nil {
-			g.note("A feature that moves or is deleted sends no message to its old area. tidegate doctor prints the fix.")
-		}
 		return true
 	}
 	return false

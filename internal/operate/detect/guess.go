@@ -102,9 +102,6 @@ func (g *guess) noteLimitations() {
 	if t.Unlogged {
 		g.note("It is unlogged: its rows never reach the WAL. To publish it, run ALTER TABLE ... SET LOGGED.")
 	}
-	if g.id.isCounter() && g.created == nil {
-		g.note("Its rows have serial ids and no time. After a restore or RESTART IDENTITY, consumers take new events for duplicates. tidegate doctor prints the fix.")
-	}
 	if !g.id.Unique {
 		g.note("Column " + g.id.Name + " has no unique index, but events are identified by it.")
 	}

@@ -111,7 +111,7 @@ func TestOutboxGetsNoFeaturesOfAnotherTenant(t *testing.T) {
 		return "CREATE TABLE " + table + " (id int PRIMARY KEY, geom geometry, version int);"
 	}
 	outbox := func(schema, references string) string {
-		return "CREATE TABLE " + schema + ".outbox (id bigserial PRIMARY KEY, feature_id int " + references + ", feature_version int, event_type text);"
+		return "CREATE TABLE " + schema + ".outbox (id bigserial PRIMARY KEY, feature_id int " + references + ", feature_version int, event_type text, previous_place float8[]);"
 	}
 	acme := features("acme.features") + outbox("acme", "")
 	point := func(srid string) string { return "INSERT INTO bolt.features VALUES (1, '" + srid + "POINT(10 53)', 1)" }

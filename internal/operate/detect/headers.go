@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 )
 
@@ -16,7 +17,7 @@ var (
 )
 
 func isHeaderName(name string) bool {
-	return headerName.MatchString(name) && !ownHeader.MatchString(name)
+	return headerName.MatchString(name) && !ownHeader.MatchString(name) && !event.IsCredential(name)
 }
 
 // rowHeaders checks that the column of headers contains JSON objects, and looks there for the parts that have no column.
@@ -108,7 +109,7 @@ func (g *guess) tryHeaders() {
 	for _, name := range memberNames(values) {
 		if !headerName.MatchString(name) || !inflight.AcceptsHeaders(`{"`+name+`": ""}`) {
 			refused = append(refused, name)
-		} else if !hasHeader(g.extra, name) {
+		} else if !hasHeader(g.extra, name) && !event.IsCredential(name) {
 			header := c.member(name, "")
 			header.Path = strings.TrimPrefix(from.Path+"."+header.Path, ".")
 			g.extra[name] = header

@@ -2,6 +2,7 @@ package detect
 
 import (
 	"maps"
+	"slices"
 	"strings"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
@@ -25,6 +26,9 @@ func (f *Find) confirm(key, text string, value any, meaning string) {
 func (f *Find) Answer(a config.Answer) {
 	key := f.Questions[0].Key
 	f.Questions = f.Questions[1:]
+	if a.SQL != "" {
+		f.Awaits = append(slices.Clip(f.Awaits), a.SQL)
+	}
 
 	if m, isMark := a.Value.(mark); isMark {
 		f.forget(key)

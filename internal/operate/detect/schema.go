@@ -78,7 +78,7 @@ func (p *Proposal) expand(ctx context.Context, conn *pgx.Conn, all []*relation, 
 			if slices.Contains(named, m.table()) || slices.Contains(named, m.root) || slices.Contains(schemas, rootSchema) {
 				continue // a partition goes with its table
 			}
-			if err := p.add(ctx, conn, all, m); err != nil {
+			if err := p.add(ctx, conn, all, m, r.Former[m.table()]); err != nil {
 				return err
 			}
 		}
@@ -124,7 +124,7 @@ func (m member) table() string { return m.schema + "." + m.name }
 
 // add proposes a table that a pattern matches, or omits it. It omits whatever would stop the SQL of init --sql, or the bridge.
 // The first reason that applies is given. Omitting is no error, and a table that was dropped meanwhile is in neither list.
-func (p *Proposal) add(ctx context.Context, conn *pgx.Conn, all []*relation, m member) error {
+func (p *Proposal) add(ctx context.Context, conn *pgx.Conn, all []*relation, m member, former config.FormerItem) error {
 	omit := func(reason, fix string) error {
 		p.Omitted = append(p.Omitted, Omitted{m.table(), reason, fix})
 		return nil
@@ -143,7 +143,7 @@ func (p *Proposal) add(ctx context.Context, conn *pgx.Conn, all []*relation, m m
 		return omit("it looks like an outbox", "add --outbox "+word+" to publish its rows as events, or --table "+word+" for its changes")
 	}
 
-	t, err := proposeTable(ctx, conn, m.table())
+	t, err := proposeTable(ctx, conn, m.table(), former)
 	var refused *slot.RefusedError
 	switch {
 	case errors.As(err, &refused):

@@ -19,7 +19,8 @@ type Table struct {
 	Name  string         // schema.table
 	Keys  map[string]any // as in Find
 	Notes []string
-	Key   []string
+	// Key and Columns name the columns that are published.
+	Key, Columns []string
 	// Questions are what the user has to decide. Keys lacks their keys.
 	Questions []config.Question
 	// Matched means that a pattern has chosen it.
@@ -47,6 +48,8 @@ type Request struct {
 	Tables   []string // names, and patterns of the form schema.*
 	Outboxes []string
 	Role     string // that of the bridge; "": the current one
+	// Former has the tables of the file that is overwritten. They keep their keys.
+	Former map[string]config.FormerItem
 }
 
 // Proposal is the answer to a Request.
@@ -73,7 +76,7 @@ func Tables(ctx context.Context, conn *pgx.Conn, r Request) (p Proposal, err err
 		return p, err
 	}
 	for _, name := range named {
-		t, err := proposeTable(ctx, conn, name)
+		t, err := proposeTable(ctx, conn, name, r.Former[name])
 		if err != nil {
 			return p, err
 		}
@@ -120,7 +123,7 @@ func (p *Proposal) nameCollections() {
 	}
 
 	for _, t := range p.Tables {
-		if uses[bare(t)] < 2 {
+		if uses[bare(t)] < 2 || t.Keys["collection"] != nil {
 			continue
 		}
 		name := strings.ReplaceAll(t.Name, ".", "_")
@@ -133,7 +136,8 @@ func (p *Proposal) nameCollections() {
 }
 
 // proposeTable chooses the key, the geometry and the columns of a table, and checks that it can be published with them.
-func proposeTable(ctx context.Context, conn *pgx.Conn, name string) (Table, error) {
+// What former has is not chosen again.
+func proposeTable(ctx context.Context, conn *pgx.Conn, name string, former config.FormerItem) (Table, error) {
 	if strings.Contains(name, `"`) {
 		return Table{}, &slot.RefusedError{
 			Check: "table " + name,
@@ -146,14 +150,24 @@ func proposeTable(ctx context.Context, conn *pgx.Conn, name string) (Table, erro
 		return Table{}, err
 	}
 
-	t := Table{Name: name, Keys: map[string]any{}}
-	t.chooseKey(r)
-	if err := t.checkKey(r); err != nil {
-		return Table{}, err
+	t := Table{Name: name}
+	t.Keys = t.keptKeys(r, former)
+	if t.Keys["key"] != nil {
+		t.Key = former.Reads("key")
+	}
+	if len(t.Key) == 0 {
+		t.chooseKey(r)
+		if err := t.checkKey(r); err != nil {
+			return Table{}, err
+		}
 	}
 	geometry := t.chooseGeometry(ctx, conn, r)
-	columns := t.chooseColumns(r)
-	if _, err := r.Shape(ctx, conn, columns, t.Key, geometry); err != nil {
+	if former.Keys["columns"] != nil {
+		t.Columns = t.keepColumns(r, former)
+	} else {
+		t.Columns = t.chooseColumns(r)
+	}
+	if _, err := r.Shape(ctx, conn, t.Columns, t.Key, geometry); err != nil {
 		return Table{}, err
 	}
 
@@ -198,15 +212,18 @@ func (t *Table) checkKey(r *catalog.Relation) error {
 	return nil
 }
 
-// chooseGeometry takes the first geometry that a slot sends, and returns its name or config.NoGeometry.
+// chooseGeometry takes the first geometry that a slot sends, unless one is chosen, and returns its name or config.NoGeometry.
 func (t *Table) chooseGeometry(ctx context.Context, conn *pgx.Conn, r *catalog.Relation) string {
-	geometry := config.NoGeometry
-	if all := r.Names(func(a catalog.Attribute) bool { return a.Spatial && !a.Unsent }); len(all) > 0 {
+	geometry, isChosen := t.Keys["geometry"].(string)
+	if !isChosen {
+		geometry = config.NoGeometry
+	}
+	if all := r.Names(func(a catalog.Attribute) bool { return a.Spatial && !a.Unsent }); len(all) > 0 && !isChosen {
 		geometry = all[0]
 		t.noteColumns("Rows are routed by "+geometry+". Other geometries are left out", all[1:]...)
 	}
 	switch {
-	case !r.Column(geometry).NoSRID:
+	case !r.Column(geometry).NoSRID, t.Keys["assume_srid"] != nil:
 	case lacksSRID(ctx, conn, t.Name, geometry):
 		t.Questions = append(t.Questions, sridQuestion("assume_srid", t.Name, geometry))
 	default:

@@ -32,51 +32,77 @@ func (f *Facts) readAccount(ctx context.Context) {
 		return err
 	})
 
-	replicas := 1 // a bucket should have as many as any stream
+	add := func(st store, configured int) {
+		planned := natstier.Store{Name: st.name, Replicas: configured, Size: max(st.size, 0)}
+		if st.info != nil {
+			planned.Existing = &st.info.Config
+		}
+		f.stores, f.planned = append(f.stores, st), append(f.planned, planned)
+	}
 	for _, s := range f.streams {
 		if s.err != nil || s.info == nil {
 			continue
 		}
-		if !s.review.Exists {
-			s.info.Config.Replicas = newReplicas(f.nats, f.account, f.config.Streams[streamAt(f.config, s.name)].Replicas, s.info.Config.MaxBytes)
-		}
-		st := store{name: s.name, key: fmt.Sprintf("streams[%d].max_bytes", streamAt(f.config, s.name)), size: s.info.Config.MaxBytes, replicas: s.info.Config.Replicas}
+		at := streamAt(f.config, s.name)
+		st := store{name: s.name, key: fmt.Sprintf("streams[%d].max_bytes", at), size: s.info.Config.MaxBytes}
+		configured := f.config.Streams[at].Replicas
 		if s.review.Exists {
 			st.info = s.info
+			if !f.config.Streams[at].Create { // its replicas are not the choice of run
+				configured = s.info.Config.Replicas
+			}
 		}
-		f.stores = append(f.stores, st)
-		replicas = max(replicas, st.replicas)
+		add(st, configured)
 	}
-
-	bucket := func(name, key string, size int64, info *jetstream.StreamInfo) store {
-		switch {
-		case info != nil:
-			return store{name, key, size, replicas, info}
-		case replicas == 1:
-			return store{name, key, size, newReplicas(f.nats, f.account, f.source.Replicas(), size), nil}
-		}
-		return store{name, key, size, max(replicas, f.source.Replicas()), nil} // run also counts the configured replicas of streams that exist with fewer
-	}
+	streams := len(f.stores)
 
 	if !f.polls() && f.checkpointErr == nil {
-		f.stores = append(f.stores, bucket("KV_"+publish.Bucket, "nats.checkpoints_max_bytes", f.config.NATS.CheckpointsMaxBytes, f.bucket))
+		add(store{name: "KV_" + publish.Bucket, key: "nats.checkpoints_max_bytes", size: f.config.NATS.CheckpointsMaxBytes, info: f.bucket}, f.source.Replicas())
 	}
-
 	parked, err := streamInfo(ctx, f.nats, f.refusals, publish.ParkedStream)
 	if err == nil || errors.Is(err, jetstream.ErrStreamNotFound) {
-		f.stores = append(f.stores, bucket(publish.ParkedStream, "park.max_bytes", f.config.Park.MaxBytes, parked))
+		add(store{name: publish.ParkedStream, key: "park.max_bytes", size: f.config.Park.MaxBytes, info: parked}, f.source.Replicas())
+	}
+	f.foreseeReplicas(f.stores[:streams], f.stores[streams:])
+}
+
+// foreseeReplicas sets the replicas of each store. One that does not exist gets the number that run will give it.
+func (f *Facts) foreseeReplicas(streams, buckets []store) {
+	plan := planReplicas(f.nats, f.account, f.planned)
+	for _, s := range f.streams {
+		if replicas, isNew := plan[s.name]; isNew {
+			s.info.Config.Replicas = replicas
+		}
+	}
+
+	most := 1 // a bucket should have as many as any stream
+	for i, s := range streams {
+		streams[i].replicas = plan[s.name]
+		if s.info != nil {
+			streams[i].replicas = s.info.Config.Replicas
+		}
+		most = max(most, streams[i].replicas)
+	}
+	for i, b := range buckets {
+		switch {
+		case b.info != nil:
+			buckets[i].replicas = most
+		case most == 1:
+			buckets[i].replicas = plan[b.name]
+		default: // run also counts the configured replicas of streams that exist with fewer
+			buckets[i].replicas = max(most, f.source.Replicas())
+		}
 	}
 }
 
-// newReplicas returns the number of replicas that run will give a new stream or bucket. configured is 0 if run chooses. The servers behind a leaf
-// node cannot be counted, so only one is assumed there, unless the account has no tier for that.
-func newReplicas(conn *publish.Conn, info *jetstream.AccountInfo, configured int, size int64) int {
+// planReplicas is natstier.Plan for the servers of conn. Those behind a leaf node cannot be counted, so only one is assumed there, unless the
+// account has no tier for that.
+func planReplicas(conn *publish.Conn, info *jetstream.AccountInfo, stores []natstier.Store) map[string]int {
 	servers := fitness.MostServers(conn)
 	if conn.BehindLeaf() && natstier.Allows(info, 1) {
 		servers = 1
 	}
-	account := fitness.Account{Info: info}
-	return account.ReplicasFor(configured, size, servers)
+	return natstier.Plan(info, stores, servers)
 }
 
 // checkAccount checks that the account has room for what run would create, and that what exists has room left.
@@ -89,7 +115,7 @@ func checkAccount(ctx context.Context, f *Facts) []Finding {
 		return append(all, couldNotCheck("the account's limits", f.accountErr))
 	}
 
-	account := &fitness.Account{Info: f.account}
+	account := natstier.NewAccount(f.account, f.planned)
 	for _, s := range f.stores {
 		switch {
 		case !natstier.Allows(f.account, s.copies()):
@@ -135,14 +161,14 @@ func (f *Facts) noTier(s store) Finding {
 }
 
 // fits judges a store that does not exist yet. It reserves its room in account, so that later stores see less: call it once for each.
-func (s store) fits(account *fitness.Account) Finding {
+func (s store) fits(account *natstier.Account) Finding {
 	_, tier := account.Tier(s.replicas)
 	switch limit, why := account.Reserve(s.replicas, s.size); {
-	case limit == fitness.Streams:
+	case limit == natstier.Streams:
 		return found(Fail, why, step(Do, "delete an unused stream, or raise the limit"))
-	case limit == fitness.StreamSize:
+	case limit == natstier.StreamSize:
 		return found(Fail, why, step(Config, "%s: %dKiB", s.key, tier.Limits.StoreMaxStreamBytes>>10))
-	case limit == fitness.Storage:
+	case limit == natstier.Storage:
 		return found(Fail, why, step(Do, "lower %s or the max_bytes of other streams, or raise the account's storage", s.key))
 	case tier.Limits.MaxBytesRequired && s.size == 0:
 		return ok("the account requires max_bytes: tidegate run chooses a size, unless %s is set", s.key)
@@ -185,7 +211,7 @@ func checkRecovery(ctx context.Context, f *Facts) (all []Finding) {
 // The stream must exist. Behind a leaf node, a large event needs a direct get or a consumer. The read is not tried if neither is certain.
 func (f *Facts) readsFinding(ctx context.Context, s store) Finding {
 	c := s.info.Config
-	limit, byDefault := (&fitness.Account{Info: f.account}).MaxConsumers(f.nats, &c)
+	limit, byDefault := fitness.MaxConsumers(f.nats, f.account, &c)
 	atConsumerLimit := limit > 0 && s.info.State.Consumers >= limit
 	directFix := directGetFix(f.nats, f.grants, s)
 

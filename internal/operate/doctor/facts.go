@@ -13,6 +13,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/config"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgsession"
+	"github.com/tidegate-cdc/tidegate/internal/process/natstier"
 	"github.com/tidegate-cdc/tidegate/internal/process/natsuser"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -72,6 +73,7 @@ type Facts struct {
 	sourceNameErr error                 // the slot was published under another source name, or this could not be checked
 	bucket        *jetstream.StreamInfo // of the checkpoints; nil if it does not exist or cannot be read
 	stores        []store
+	planned       []natstier.Store // the same, as they are configured
 	account       *jetstream.AccountInfo
 	accountErr    error
 	streams       []*stream

@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/tidegate-cdc/tidegate/internal/bridge/fitness"
 	"github.com/tidegate-cdc/tidegate/internal/bridgestatus"
 	"github.com/tidegate-cdc/tidegate/internal/condition"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
+	"github.com/tidegate-cdc/tidegate/internal/process/natstier"
 	"github.com/tidegate-cdc/tidegate/internal/text/units"
 	"github.com/tidegate-cdc/tidegate/publish"
 )
@@ -16,7 +16,7 @@ import (
 // fullStorage reports storage that is full, or nearly so. A client cannot read the server's own limit. Its monitoring port shows it, and
 // a running bridge knows when it is reached.
 func (f *Facts) fullStorage(ctx context.Context) (all []Finding) {
-	account := &fitness.Account{Info: f.account}
+	account := &natstier.Account{Info: f.account}
 	judged := map[string]bool{}
 	for _, s := range f.stores {
 		name, tier := account.Tier(s.replicas)

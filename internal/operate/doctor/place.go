@@ -2,6 +2,7 @@ package doctor
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -64,8 +65,23 @@ func (f *Facts) previousPlace(ctx context.Context, i int, o *source.Outbox, capt
 	case removals > 0 && placed == 0:
 		seen := fmt.Sprintf("no previous place is filled in for the features that were deleted last (%d checked), so no area has received their deletion", removals)
 		return found(Warn, seen, f.fixPlace(ctx, i, o, captured)...)
+	case canTakePlaceFromWAL(f.config, i, captured) && features != nil && features.exists && !writesPlaces(ctx, f.sql, t.outbox):
+		const seen = "neither the WAL nor a recent row says where a feature was, so one that moves or is deleted sends no message to its old area"
+		return found(Warn, seen, f.fixPlace(ctx, i, o, captured)...)
 	}
 	return canSay
+}
+
+// writesPlaces reports whether one of the newest rows may say where its feature was.
+func writesPlaces(ctx context.Context, sql *pgx.Conn, t *outboxsql.Table) bool {
+	return slices.ContainsFunc([]string{"previous_place", "previous_routing_key"}, func(key string) bool {
+		column := t.Binding.Field(key).Column
+		if column == "" {
+			return false
+		}
+		_, err := recentValue(ctx, sql, t, column)
+		return !errors.Is(err, pgx.ErrNoRows)
+	})
 }
 
 // lastRemovals is how many deleted features are checked. One alone may have had no geometry.

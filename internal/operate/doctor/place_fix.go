@@ -94,7 +94,7 @@ func recentValue(ctx context.Context, sql *pgx.Conn, t *outboxsql.Table, column 
 // placeSQL returns an expression for previous_place that needs only PostGIS. Its parameters are the feature's key.
 func placeSQL(f config.Feature, byCentroid bool) string {
 	// ST_CollectionExtract leaves out empty members, with which ST_PointOnSurface can crash the server.
-	const place = "(SELECT ARRAY[4326, ST_X(p), ST_Y(p), ST_XMin(g), ST_YMin(g), ST_XMax(g), ST_YMax(g)] FROM (SELECT %s::geometry AS s FROM %s WHERE %s) AS f, " +
+	const place = "(SELECT ARRAY[4326, ST_X(p), ST_Y(p), ST_XMin(g), ST_YMin(g), ST_XMax(g), ST_YMax(g)] FROM (SELECT ST_Force2D(%s::geometry) AS s FROM %s WHERE %s) AS f, " +
 		"ST_Transform(ST_SetSRID(s, coalesce(nullif(ST_SRID(s), 0), %d)), 4326) AS g, %s(ST_CollectionExtract(g, ST_Dimension(g) + 1)) AS p)"
 
 	point := "ST_PointOnSurface"

@@ -29,6 +29,9 @@ func TestEmptyPreviousPlaceIsReportedAndItsAdviceWorks(t *testing.T) {
 		}
 	}
 	wantOK()
+	s.set("outboxes[0].geometry", "wal")
+	s.find(s.runDoctor(), expected{check: "previous-place", level: doctor.Warn, seen: "neither the WAL nor a recent row"})
+	s.set("outboxes[0].geometry", "lookup")
 
 	s.exec("INSERT INTO outbox (feature_id, feature_version, event_type) VALUES (2, 3, 'demolished'); DELETE FROM features WHERE id = 2")
 	warning := s.find(s.runDoctor(), expected{check: "previous-place", level: doctor.Warn, seen: "no previous place is filled in"})
@@ -49,5 +52,7 @@ func TestEmptyPreviousPlaceIsReportedAndItsAdviceWorks(t *testing.T) {
 		t.Errorf("the place is %s", got)
 	}
 	s.exec("DELETE FROM features")
+	wantOK()
+	s.set("outboxes[0].geometry", "wal")
 	wantOK()
 }

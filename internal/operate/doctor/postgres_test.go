@@ -124,28 +124,34 @@ func publicationCases() []fixCase {
 		{name: "more than inserts", do: func(s *setup) {
 			s.exec("CREATE PUBLICATION tidegate FOR TABLE outbox")
 		}, want: expected{check: "publication", level: doctor.Warn, seen: "more than inserts"}},
+		{name: "no updates", do: func(s *setup) {
+			s.exec("CREATE PUBLICATION tidegate FOR TABLE outbox WITH (publish = 'insert')")
+		}, want: expected{check: "publication", level: doctor.Warn, seen: "does not publish updates"}},
+		{name: "no updates after a first start", own: true, do: func(s *setup) {
+			s.exec("CREATE PUBLICATION tidegate FOR TABLE outbox WITH (publish = 'insert')")
+			s.runOnce()
+		}, want: expected{check: "publication", level: doctor.Warn, seen: "does not publish updates"}},
 		{name: "no inserts", do: func(s *setup) {
-			s.exec("CREATE PUBLICATION tidegate FOR TABLE outbox WITH (publish = 'truncate')")
-			s.exec("ALTER PUBLICATION tidegate SET (publish = '')")
+			s.exec("CREATE PUBLICATION tidegate FOR TABLE outbox WITH (publish = 'update')")
 		}, want: expected{check: "publication", object: ".outbox", level: doctor.Fail, seen: "does not publish inserts"}},
 		{name: "publication without tables", do: func(s *setup) {
-			s.exec("CREATE PUBLICATION tidegate WITH (publish = 'insert')")
+			s.exec("CREATE PUBLICATION tidegate WITH (publish = 'insert, update')")
 		}, want: expected{check: "publication", object: ".outbox", level: doctor.Fail, seen: "does not publish"}},
 		{name: "table that is not an outbox", own: true, do: func(s *setup) {
-			s.exec("CREATE TABLE other (id int PRIMARY KEY); CREATE PUBLICATION tidegate FOR TABLE outbox, other WITH (publish = 'insert')")
+			s.exec("CREATE TABLE other (id int PRIMARY KEY); CREATE PUBLICATION tidegate FOR TABLE outbox, other WITH (publish = 'insert, update')")
 		}, want: expected{check: "publication", level: doctor.Warn, seen: ".other"}},
 		{name: "row filter", do: func(s *setup) {
-			s.exec("CREATE PUBLICATION tidegate FOR TABLE outbox WHERE (event_type <> 'secret') WITH (publish = 'insert')")
+			s.exec("CREATE PUBLICATION tidegate FOR TABLE outbox WHERE (event_type <> 'secret') WITH (publish = 'insert, update')")
 		}, want: expected{check: "publication", object: ".outbox", level: doctor.Fail, seen: "only the rows"}},
 		{name: "column list", do: func(s *setup) {
-			s.exec("CREATE PUBLICATION tidegate FOR TABLE outbox (id, aggregate_type, aggregate_id, event_type) WITH (publish = 'insert')")
+			s.exec("CREATE PUBLICATION tidegate FOR TABLE outbox (id, aggregate_type, aggregate_id, event_type) WITH (publish = 'insert, update')")
 		}, want: expected{check: "publication", object: ".outbox", level: doctor.Fail, seen: "leaves out payload, created_at"}},
 		{name: "column list without an optional column", do: func(s *setup) {
-			s.exec("ALTER TABLE outbox ADD headers jsonb; CREATE PUBLICATION tidegate FOR TABLE outbox (id, aggregate_type, aggregate_id, event_type, payload, created_at) WITH (publish = 'insert')")
+			s.exec("ALTER TABLE outbox ADD headers jsonb; CREATE PUBLICATION tidegate FOR TABLE outbox (id, aggregate_type, aggregate_id, event_type, payload, created_at) WITH (publish = 'insert, update')")
 		}, want: expected{check: "publication", object: ".outbox", level: doctor.Warn, seen: "leaves out headers"}},
 		{name: "partitions published under their own names", do: func(s *setup) {
 			s.exec("DROP TABLE outbox; CREATE TABLE outbox (id bigint, aggregate_type text, aggregate_id text, event_type text, payload jsonb, created_at timestamptz, PRIMARY KEY (id)) PARTITION BY RANGE (id)")
-			s.exec("CREATE TABLE outbox_1 PARTITION OF outbox DEFAULT; CREATE PUBLICATION tidegate FOR TABLE outbox WITH (publish = 'insert')")
+			s.exec("CREATE TABLE outbox_1 PARTITION OF outbox DEFAULT; CREATE PUBLICATION tidegate FOR TABLE outbox WITH (publish = 'insert, update')")
 		}, want: expected{check: "publication", object: ".outbox", level: doctor.Fail, seen: "under that name"}},
 		{name: "outbox removed from the publication", own: true, do: func(s *setup) {
 			s.runOnce()

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -27,8 +28,12 @@ func checkPublication(ctx context.Context, f *Facts) []Finding {
 	if f.pubErr != nil {
 		return one(couldNotCheck("publication "+name, f.pubErr))
 	}
+	keyed, err := slot.AreKeyed(ctx, f.sql, f.slot.Tables)
+	if err != nil {
+		return one(couldNotCheck("the keys of the outboxes", err))
+	}
 	if !p.exists {
-		return one(f.noPublication())
+		return one(f.noPublication(keyed))
 	}
 
 	all := f.eachOutbox(func(ctx context.Context, f *Facts, _ int, o *source.Outbox) []Finding {
@@ -37,7 +42,28 @@ func checkPublication(ctx context.Context, f *Facts) []Finding {
 		}
 		return one(f.insertsFinding(ctx, o.Table.Name))
 	})
-	return append(f.withDriftRecovery(ctx, all), f.unneededChanges(ctx)...)
+	all = append(f.withDriftRecovery(ctx, all), f.unneededChanges(ctx)...)
+	isSound := !slices.ContainsFunc(all, func(other Finding) bool { return other.Level != OK })
+	if keyed && !p.update && isSound && !p.all && !f.hasColumnList() {
+		all = append(all, f.lacksUpdates())
+	}
+	return all
+}
+
+// hasColumnList reports whether the publication lists the columns of a table, whose updates could then fail.
+func (f *Facts) hasColumnList() bool {
+	return slices.ContainsFunc(slices.Collect(maps.Values(f.publication.tables)), func(columns []string) bool { return len(columns) > 0 })
+}
+
+// lacksUpdates returns the finding for a publication that could send updates, and does not. A bridge takes the change for drift.
+func (f *Facts) lacksUpdates() Finding {
+	fix := f.unlessShared("slot.publication", []Step{publishOnly(f.slot.Publication, true)})
+	if f.server.Slot != nil {
+		fix = slices.Concat([]Step{step(Do, "stop the bridge")}, fix, f.recover())
+	}
+	finding := found(Warn, "it does not publish updates", fix...)
+	finding.Why = "if a transaction inserts an outbox row and then updates it, its event lacks the update, and nothing reports that"
+	return finding
 }
 
 // withDriftRecovery adds the steps of a recovery if run would refuse to start because the publication may have left out rows since the
@@ -63,9 +89,9 @@ func (f *Facts) withDriftRecovery(ctx context.Context, tables []Finding) []Findi
 }
 
 // noPublication returns the finding for a missing publication. run creates it together with the slot, if it may.
-func (f *Facts) noPublication() Finding {
+func (f *Facts) noPublication(keyed bool) Finding {
 	name := f.slot.Publication
-	statement := step(SQL, "%s", slot.CreatePublicationSQL(name, f.slot.Tables))
+	statement := step(SQL, "%s", slot.CreatePublicationSQL(name, f.slot.Tables, keyed))
 	if f.usableSlot() && len(f.slot.Tables) == 0 {
 		return found(Fail, fmt.Sprintf("publication %s does not exist, and slot %s cannot be read without it", name, f.slot.Slot), statement)
 	}
@@ -138,8 +164,7 @@ func (f *Facts) insertsFinding(ctx context.Context, table string) Finding {
 // rows. It could not if the publication has those operations, and the outbox or one of its partitions has no replica identity.
 func (f *Facts) sparingUpdates(ctx context.Context, table string, fix []Step) []Step {
 	_, isPublished := f.publication.tables[table]
-	needsIdentity := f.publication.update || f.publication.delete
-	if isPublished || !needsIdentity {
+	if isPublished || !f.publication.delete { // the fix considers a publication of inserts and updates itself
 		return fix
 	}
 
@@ -151,10 +176,14 @@ func (f *Facts) sparingUpdates(ctx context.Context, table string, fix []Step) []
 	if len(f.otherReaders()) > 0 { // they may need the updates
 		return ownPublication(f.slot.Publication)
 	}
-	return append([]Step{publishOnlyInserts(f.slot.Publication)}, fix...)
+	return append([]Step{publishOnly(f.slot.Publication, false)}, fix...)
 }
 
-func publishOnlyInserts(pubName string) Step {
+// publishOnly returns the step after which a publication has inserts, and perhaps updates.
+func publishOnly(pubName string, updates bool) Step {
+	if updates {
+		return step(SQL, "ALTER PUBLICATION %s SET (publish = 'insert, update')", pgquote.Ident(pubName))
+	}
 	return step(SQL, "ALTER PUBLICATION %s SET (publish = 'insert')", pgquote.Ident(pubName))
 }
 
@@ -234,8 +263,8 @@ func statements(sql string) (steps []Step) {
 // unneededChanges checks for changes that the publication sends and the bridge does not need.
 func (f *Facts) unneededChanges(ctx context.Context) (all []Finding) {
 	p := f.publication
-	if p.update || p.delete || p.truncate {
-		all = append(all, f.moreThanInserts())
+	if breaks := f.unidentified(); len(breaks) > 0 || p.delete || p.truncate {
+		all = append(all, f.moreThanNeeded(breaks))
 	}
 
 	var foreign []string
@@ -291,21 +320,23 @@ func ownPublication(pubName string) []Step {
 	return []Step{step(Config, "slot.publication: %s_outbox", pubName), step(Do, "use a publication for the outboxes only, and create the slot after it")}
 }
 
-// moreThanInserts returns the finding for a publication that sends updates, deletes or truncates. With updates or deletes, PostgreSQL
-// refuses the application's UPDATE and DELETE on tables without a replica identity.
+// unidentified returns the tables whose UPDATE or DELETE PostgreSQL refuses, because they are published without a replica identity.
 // Only the identity of tables in the configuration is known here.
-func (f *Facts) moreThanInserts() Finding {
+func (f *Facts) unidentified() (tables []string) {
 	needsIdentity := f.publication.update || f.publication.delete
-	var breaks []string
 	for table := range f.publication.tables {
 		t := f.tables[table]
 		if needsIdentity && t != nil && t.exists && t.lacksIdentity() {
-			breaks = append(breaks, table)
+			tables = append(tables, table)
 		}
 	}
-	slices.Sort(breaks)
+	slices.Sort(tables)
+	return tables
+}
 
-	fix := []Step{publishOnlyInserts(f.slot.Publication)}
+// moreThanNeeded returns the finding for a publication that sends deletes or truncates, or that breaks statements on some tables.
+func (f *Facts) moreThanNeeded(breaks []string) Finding {
+	fix := []Step{publishOnly(f.slot.Publication, f.publication.update && len(breaks) == 0)}
 	if len(f.otherReaders()) > 0 { // they may need the updates
 		fix = ownPublication(f.slot.Publication)
 		for _, table := range breaks {
@@ -315,10 +346,11 @@ func (f *Facts) moreThanInserts() Finding {
 
 	if len(breaks) > 0 {
 		finding := found(Fail, fmt.Sprintf("it publishes updates or deletes, and %s has no replica identity", strings.Join(breaks, ", ")), fix...)
+		finding.Fix = append(finding.Fix, aside("or give the table a primary key, which needs no change of the publication"))
 		finding.Why = "PostgreSQL refuses the application's own UPDATE and DELETE there (cannot delete from table … because it does not have a replica identity)"
 		return finding
 	}
-	finding := found(Warn, "it publishes more than inserts: the bridge receives the other changes and ignores them", fix...)
-	finding.Why = "the bridge needs only inserts, and if a table loses its primary key, PostgreSQL refuses the application's own deletes"
+	finding := found(Warn, "it publishes more than inserts and updates: the bridge receives the other changes and ignores them", fix...)
+	finding.Why = "the bridge does not need them, and if a table loses its primary key, PostgreSQL refuses the application's own deletes"
 	return finding
 }

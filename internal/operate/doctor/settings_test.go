@@ -109,7 +109,7 @@ func TestOnlyUpdatesAndDeletesNeedAReplicaIdentity(t *testing.T) {
 	for want, p := range map[Level]publication{Warn: {truncate: true}, Fail: {delete: true}} {
 		p.tables = map[string][]string{"public.outbox": nil}
 		f := &Facts{publication: p, tables: map[string]*tableFacts{"public.outbox": {exists: true, identity: "n"}}}
-		if got := f.moreThanInserts(); got.Level != want {
+		if got := f.moreThanNeeded(f.unidentified()); got.Level != want {
 			t.Errorf("%+v: %+v", p, got)
 		}
 	}

@@ -143,7 +143,7 @@ func (s *setup) useInitPermissions() {
 
 // createPublication creates the publication and, if slot is true, the slot, as run would.
 func (s *setup) createPublication(slot bool) {
-	s.exec("CREATE PUBLICATION tidegate FOR TABLE outbox WITH (publish = 'insert', publish_via_partition_root = true)")
+	s.exec("CREATE PUBLICATION tidegate FOR TABLE outbox WITH (publish = 'insert, update', publish_via_partition_root = true)")
 	if slot {
 		s.exec("SELECT pg_create_logical_replication_slot('" + s.get("slot.name") + "', 'pgoutput')")
 	}

@@ -47,14 +47,14 @@ func TestProposedSQLRunsOnUnusualTables(t *testing.T) {
 		{name: "outbox published as its parent", own: true, do: func(s *setup) {
 			s.exec(`ALTER TABLE outbox ALTER id DROP IDENTITY; CREATE SEQUENCE ids; ALTER TABLE outbox ALTER id SET DEFAULT nextval('ids');
 				CREATE TABLE "A b" (LIKE outbox) PARTITION BY LIST (event_type); ALTER TABLE "A b" ATTACH PARTITION outbox DEFAULT;
-				CREATE PUBLICATION tidegate FOR TABLE outbox, "A b" WITH (publish = 'insert', publish_via_partition_root = true)`)
+				CREATE PUBLICATION tidegate FOR TABLE outbox, "A b" WITH (publish = 'insert, update', publish_via_partition_root = true)`)
 		}, want: expected{check: "publication", level: doctor.Fail, seen: "under that name"}},
 		{name: "other table with a child", own: true, do: func(s *setup) {
-			s.exec(`CREATE TABLE "A b" (); CREATE TABLE child () INHERITS ("A b"); CREATE PUBLICATION tidegate FOR TABLE outbox, "A b" WITH (publish = 'insert')`)
+			s.exec(`CREATE TABLE "A b" (); CREATE TABLE child () INHERITS ("A b"); CREATE PUBLICATION tidegate FOR TABLE outbox, "A b" WITH (publish = 'insert, update')`)
 		}, want: expected{check: "publication", level: doctor.Warn, seen: "not outboxes"}},
 		{name: "other table with partitions", own: true, do: func(s *setup) {
 			s.exec(`CREATE TABLE "A b" (id int) PARTITION BY LIST (id); CREATE TABLE one PARTITION OF "A b" FOR VALUES IN (1);
-				CREATE TABLE rest PARTITION OF "A b" DEFAULT; CREATE PUBLICATION tidegate FOR TABLE outbox, "A b" WITH (publish = 'insert')`)
+				CREATE TABLE rest PARTITION OF "A b" DEFAULT; CREATE PUBLICATION tidegate FOR TABLE outbox, "A b" WITH (publish = 'insert, update')`)
 		}, want: expected{check: "publication", level: doctor.Warn, seen: "not outboxes"}},
 		{name: "no replica identity, and another reader", own: true, do: func(s *setup) {
 			s.exec("CREATE PUBLICATION tidegate FOR TABLE outbox; ALTER TABLE outbox DROP CONSTRAINT outbox_pkey")

@@ -12,6 +12,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/internal/bridge/fitness"
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/process/natstier"
 	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
 	"github.com/tidegate-cdc/tidegate/internal/text/units"
 	"github.com/tidegate-cdc/tidegate/publish"
@@ -56,7 +57,7 @@ func (f *Facts) stream(ctx context.Context, s *stream) Finding {
 			step(Do, "list its subjects in streams[%d].subjects, such as [shop.>], or begin the template with a prefix, such as events.", streamAt(f.config, s.name)))
 	}
 	if r.Refused != nil {
-		return refusedStream(f.nats, f.config, f.account, s)
+		return refusedStream(f, s)
 	}
 
 	if other := overlappingStream(ctx, f.nats, f.refusals, s); other != "" {
@@ -80,10 +81,10 @@ func (f *Facts) stream(ctx context.Context, s *stream) Finding {
 }
 
 // refusedStream returns the finding for a stream that run would refuse.
-func refusedStream(conn *publish.Conn, cfg *config.Config, account *jetstream.AccountInfo, s *stream) Finding {
+func refusedStream(f *Facts, s *stream) Finding {
 	r := s.review
 	if !r.Exists {
-		return found(Fail, "it does not exist, and streams[].create is false", withSubjects(s.subjects, step(NATS, "%s", addStreamCommand(conn, cfg, account, s))))
+		return found(Fail, "it does not exist, and streams[].create is false", withSubjects(s.subjects, step(NATS, "%s", addStreamCommand(f, s))))
 	}
 	if s.covers() {
 		return found(Fail, cause(r.Refused), step(Do, "%s", publish.Explain(r.Refused)))
@@ -144,10 +145,20 @@ func streamAt(cfg *config.Config, name string) int {
 	return max(0, slices.IndexFunc(cfg.Streams, func(s config.Stream) bool { return s.Name == name }))
 }
 
-func addStreamCommand(conn *publish.Conn, cfg *config.Config, account *jetstream.AccountInfo, s *stream) string {
-	c := cfg.Streams[streamAt(cfg, s.name)]
+// addStreamCommand returns the command that creates a stream. Its replicas leave room for the others that are to be created by hand.
+func addStreamCommand(f *Facts, s *stream) string {
+	stores := slices.Clone(f.planned)
+	for _, other := range f.streams {
+		if other.err == nil && other.info == nil {
+			c := f.config.Streams[streamAt(f.config, other.name)]
+			stores = append(stores, natstier.Store{Name: other.name, Replicas: c.Replicas, Size: c.MaxBytes})
+		}
+	}
+
+	c := f.config.Streams[streamAt(f.config, s.name)]
 	command := fmt.Sprintf("nats stream add %s --defaults --subjects=%s --storage=file --discard=new --replicas=%d --max-age=%s --dupe-window=%s",
-		shquote.Word(s.name), shquote.Quoted(strings.Join(s.subjects, ",")), newReplicas(conn, account, c.Replicas, c.MaxBytes), s.review.Config.MaxAge, s.review.Config.Duplicates)
+		shquote.Word(s.name), shquote.Quoted(strings.Join(s.subjects, ",")),
+		planReplicas(f.nats, f.account, stores)[s.name], s.review.Config.MaxAge, s.review.Config.Duplicates)
 	if c.MaxBytes > 0 {
 		command += fmt.Sprint(" --max-bytes=", c.MaxBytes)
 	}
@@ -225,7 +236,7 @@ func checkMaxAge(_ context.Context, f *Facts) []Finding {
 
 // mustFill reports whether a stream that run is yet to create gets a size. For one that exists, checkAccount says how full it is.
 func mustFill(info *jetstream.AccountInfo, s *stream) bool {
-	account := fitness.Account{Info: info}
+	account := natstier.Account{Info: info}
 	_, tier := account.Tier(s.info.Config.Replicas)
 	return !s.review.Exists && (s.info.Config.MaxBytes > 0 || tier.Limits.MaxBytesRequired)
 }

@@ -81,7 +81,7 @@ func (f *Facts) fewerSubjects(i int, o *source.Outbox) Step {
 	partitions := advisedPartitions
 	for _, s := range f.streams {
 		if s.name == o.StreamName && s.info != nil {
-			limit, _ := (&fitness.Account{Info: f.account}).MaxConsumers(f.nats, &s.info.Config)
+			limit, _ := fitness.MaxConsumers(f.nats, f.account, &s.info.Config)
 			partitions = partitionsWithin(s.info.State.Consumers, limit)
 		}
 	}

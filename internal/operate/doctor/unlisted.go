@@ -27,7 +27,7 @@ const unlistedQuery = `WITH relation AS (
 	SELECT name, several FROM alike t WHERE (several OR one)
 		AND NOT EXISTS (SELECT FROM pg_inherits WHERE inhrelid = t.oid AND inhparent IN (SELECT oid FROM listed))
 		AND NOT EXISTS (SELECT FROM pg_publication_rel r JOIN pg_publication p ON p.oid = r.prpubid
-			WHERE r.prrelid = t.oid AND NOT p.puballtables AND NOT p.pubupdate AND p.pubname::text <> $3)
+			WHERE r.prrelid = t.oid AND NOT p.puballtables AND NOT p.pubdelete AND p.pubname::text <> $3)
 		AND NOT EXISTS (SELECT FROM pg_index i JOIN pg_class x ON x.oid = i.indexrelid
 			WHERE i.indrelid = t.oid AND (x.relname ~ '_polling_idx$' OR x.relname ~ '_unpublished_idx$' AND i.indkey[0] = 0))
 	ORDER BY name`

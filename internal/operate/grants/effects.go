@@ -82,13 +82,22 @@ type serverPart struct {
 }
 
 func (n *needs) serverParts() (parts []serverPart) {
+	if len(n.ofOutboxes.tables) > 0 {
+		parts = append(parts, serverPart{
+			effect: []string{
+				"If it is new, and every outbox has a primary key, it has their updates too. These fail if a later migration drops that key.",
+				"An outbox without one that is added later then gets REPLICA IDENTITY FULL. That blocks reads and writes for a moment.",
+			},
+		})
+	}
 	if n.ofFeatures.name != "" {
 		parts = append(parts, serverPart{
 			effect: []string{
 				n.ofFeatures.name + ": the inserts, updates and deletes of " + some(n.ofFeatures.tables) + ". If one has no replica identity, the script stops before that.",
 				"From PostgreSQL 18 on, it may get publish_generated_columns = stored.",
+				"A table that joins it gets REPLICA IDENTITY FULL, under a brief ACCESS EXCLUSIVE lock. Updates and deletes then write the old row to the WAL.",
 			},
-			leftOut: "publication " + n.ofFeatures.name + " of the feature tables, each of which first needs a replica identity",
+			leftOut: "publication " + n.ofFeatures.name + " of the feature tables, each of which first needs a replica identity: FULL, for previous places",
 		})
 	}
 	if n.ofTables.name != "" {

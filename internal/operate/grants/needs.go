@@ -115,7 +115,7 @@ func configuredColumns(t config.Table) []string {
 func (n *needs) addPublications() {
 	names := n.cfg.Slot
 	outboxes := n.outboxes.names()
-	n.ofOutboxes = publication{names.Publication, outboxes, slot.CreatePublicationSQL(names.Publication, outboxes)}
+	n.ofOutboxes = publication{names.Publication, outboxes, slot.CreatePublicationSQL(names.Publication, outboxes, false)}
 
 	if followed := followedOf(n.cfg); len(followed) > 0 {
 		n.ofFeatures = publication{names.FeaturesPublication, followed, slot.CreateFeaturesSQL(names.FeaturesPublication, followed)}

@@ -172,7 +172,7 @@ func (p *plain) publications() {
 	case len(p.outboxes) == 0:
 		p.kind("The publication of outboxes. It is empty, but the slot needs it.", p.ofOutboxes.create)
 	default:
-		p.kind("Publish inserts only, so that the application's updates and deletes need no replica identity.",
+		p.kind("Publish inserts, which need no replica identity. If every outbox has a primary key, write publish = 'insert, update'.",
 			p.listing(p.ofOutboxes.create, p.ofOutboxes.tables, pgquote.Table))
 	}
 	if len(p.tables) > 0 {

@@ -184,10 +184,15 @@ END`, pgquote.Literal(s.role))
 
 func (s *script) publication() {
 	s.section("3. The publication. It must exist before the slot, which the bridge creates itself. The role that runs this must own the tables and have",
-		"CREATE on the database. It publishes inserts only: otherwise PostgreSQL would refuse the application's updates and deletes on a",
-		"table without a replica identity. PostgreSQL refuses SET UNLOGGED for a table in a publication.")
-	s.publish(s.ofOutboxes, "")
+		"CREATE on the database. A new one publishes updates too if every outbox has a primary key, so that an event has the values that its",
+		"transaction has committed. PostgreSQL refuses SET UNLOGGED for a table in a publication.")
+	p := s.ofOutboxes
+	p.create = fmt.Sprintf("IF %s THEN\n      %s;\n    ELSE\n      %s;\n    END IF",
+		slot.KeyedSQL("ARRAY["+each(p.tables, tableLiteral)+"]::text[]"), slot.CreatePublicationSQL(p.name, p.tables, true), p.create)
+	s.publish(p, "")
 }
+
+func tableLiteral(table string) string { return pgquote.Literal(pgquote.Table(table)) }
 
 // featuresPublication creates the publication for geometry: wal, unless that would break the application's updates.
 func (s *script) featuresPublication() {
@@ -198,7 +203,7 @@ func (s *script) featuresPublication() {
 	s.comment("The publication of the feature tables' changes (outboxes[].geometry: wal). It includes updates and deletes, so every table and every",
 		"partition needs a replica identity, such as a primary key. Otherwise the script stops, as the application's own changes would fail.",
 		"They also fail after a migration has dropped that key, until it adds another.")
-	quoted := each(tables, func(table string) string { return pgquote.Literal(pgquote.Table(table)) })
+	quoted := each(tables, tableLiteral)
 	s.do(`DECLARE
   unfit text := (SELECT min(name) FROM (%s) AS unidentified);
 BEGIN
@@ -207,6 +212,7 @@ BEGIN
       USING HINT = 'Give it a primary key, and run this again.';
   END IF;
 END`, slot.UnidentifiedSQL(pgquote.Literal(name), "ARRAY["+quoted+"]"), pgquote.Literal(name))
+	s.identifyFeatures("ARRAY[" + quoted + "]::regclass[]")
 	s.publish(s.ofFeatures, fmt.Sprintf(sendGenerated, pgquote.Literal(name), pgquote.Ident(name), pgcatalog.Generated("p"),
 		pgcatalog.FeaturesGenerated(pgquote.Literal(s.cfg.Slot.Publication), "SELECT unnest(ARRAY["+quoted+"]::regclass[])"),
 		pgcatalog.Held("p"), pgcatalog.Unidentified("t.id", pgcatalog.Generated("p"))))
@@ -238,7 +244,11 @@ BEGIN
     ELSIF NOT EXISTS (SELECT FROM pg_publication_tables WHERE pubname = %[1]s AND (schemaname, tablename) =
          (SELECT nspname, relname FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE c.oid = wanted))
        AND NOT EXISTS (SELECT FROM pg_publication_rel r JOIN pg_publication p ON p.oid = r.prpubid WHERE p.pubname = %[1]s AND r.prrelid = wanted) THEN
-      IF (SELECT pubupdate OR pubdelete FROM pg_publication WHERE pubname = %[1]s) AND EXISTS (%[6]s) THEN
+      IF %[8]s AND %[7]s THEN
+        SET LOCAL lock_timeout = '2s';
+        EXECUTE format('ALTER TABLE %%s REPLICA IDENTITY FULL', wanted);
+      END IF;
+      IF (SELECT pubupdate OR pubdelete FROM pg_publication WHERE pubname = %[1]s) AND EXISTS (%[6]s) OR %[8]s THEN
         RAISE WARNING '%% is not added: it has no replica identity, so in publication %% its updates and deletes would fail', wanted, %[1]s
           USING HINT = 'tidegate doctor shows the fix.';
       ELSE
@@ -246,8 +256,9 @@ BEGIN
       END IF;
     END IF;
   END LOOP;%[4]s
-END`, pgquote.Literal(p.name), p.create, each(p.tables, func(table string) string { return pgquote.Literal(pgquote.Table(table)) }), then,
-		pgcatalog.Excepted("p", "wanted"), slot.UnidentifiedSQL("NULL", "ARRAY[wanted::text]"))
+END`, pgquote.Literal(p.name), p.create, each(p.tables, tableLiteral), then,
+		pgcatalog.Excepted("p", "wanted"), slot.UnidentifiedSQL("NULL", "ARRAY[wanted::text]"), slot.MayBeFullSQL("wanted"),
+		slot.BreaksUpdatesSQL(pgquote.Literal(p.name), "wanted"))
 }
 
 func (s *script) monitoring() {

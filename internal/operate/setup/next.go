@@ -7,6 +7,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/tidegate-cdc/tidegate/internal/config"
+	"github.com/tidegate-cdc/tidegate/internal/operate/detect"
 	"github.com/tidegate-cdc/tidegate/internal/operate/grants"
 	"github.com/tidegate-cdc/tidegate/internal/text/shquote"
 )
@@ -28,12 +29,16 @@ func (d *decision) next(denied bool) string {
 	if r.HasQuestions() {
 		edits += "choose an answer for each !choose in the file, then "
 	}
+	if slices.ContainsFunc(r.Outboxes, func(o Found) bool { return len(o.Awaits) > 0 }) {
+		edits += "run the SQL of your answers, then "
+	}
 	asksSnapshot := slices.ContainsFunc(r.Questions, func(q config.Question) bool { return q.Key == "slot.snapshot" })
 	if d.Draft.Values["slot.snapshot"] == "" && !asksSnapshot {
 		edits += "set slot.snapshot in the file, then "
 	}
 
-	needsGrants := denied || d.polls || d.options.Role != "" || len(r.Tables) > 0
+	needsIdentity := len(r.Tables) > 0 || slices.ContainsFunc(d.outboxes, detect.MayFollowFeatures)
+	needsGrants := denied || d.polls || d.options.Role != "" || needsIdentity
 	if needsGrants {
 		return edits + d.grantsCommand(url)
 	}

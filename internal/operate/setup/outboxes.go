@@ -22,8 +22,8 @@ func (d *decision) checkFinds() error {
 	return nil
 }
 
-// chooseOutboxes chooses the outboxes, their subjects and the source kind. Each outbox then has the questions of that kind.
-// It works on copies, so the facts stay unchanged. Call it once for each decision.
+// chooseOutboxes chooses the outboxes, their subjects and the source kind. Each outbox then has its former keys, and the questions
+// of that kind that they leave open. It works on copies, so the facts stay unchanged. Call it once for each decision.
 func (d *decision) chooseOutboxes() {
 	db := d.facts.Database
 	d.skipped = slices.Clone(db.Skipped)
@@ -37,8 +37,10 @@ func (d *decision) chooseOutboxes() {
 	d.chooseSubjects()
 	d.chooseKind()
 
+	former := d.facts.Former
 	for i, outbox := range d.outboxes {
 		d.outboxes[i] = outbox.For(d.polls)
+		detect.Keep(&d.outboxes[i], former.Outboxes[outbox.Table], d.polls == (former.Kind == "poll"))
 	}
 }
 

@@ -25,7 +25,7 @@ import (
 const undecided = "depends on your answer; tidegate doctor then shows the plan"
 
 // Preview adds to the report a message of each table, and the plan of each outbox. What cannot be read becomes a problem or a note there.
-// A table that a pattern has chosen gets no message. One with open questions gets neither.
+// A table that a pattern has chosen gets no message. One that isUndecided gets neither.
 // No outbox gets a plan while the answers to a question about the whole source differ.
 func (r *Result) Preview(ctx context.Context, waits pgsession.Waits) {
 	waits = waits.Listening()
@@ -38,7 +38,7 @@ func (r *Result) Preview(ctx context.Context, waits pgsession.Waits) {
 		for i := range list {
 			found := &list[i]
 			switch {
-			case len(found.Questions) > 0:
+			case isUndecided(found.Questions, found.Awaits):
 				found.Existing = undecided
 			case invalid != nil:
 				found.Problem = "the file is not valid yet: " + pgsession.OneLine(invalid).Error()
@@ -62,16 +62,39 @@ func (r *Result) Preview(ctx context.Context, waits pgsession.Waits) {
 	}
 }
 
-// load loads the draft as run will, but without the outboxes and tables that have questions, and with the first answer to the others.
+// isUndecided reports whether a table cannot be shown as it is now. A question whether to add a column does not prevent that.
+func isUndecided(open []config.Question, awaits []string) bool {
+	return len(awaits) > 0 || slices.ContainsFunc(open, func(q config.Question) bool {
+		_, offersSQL := q.WithoutSQL()
+		return !offersSQL
+	})
+}
+
+// decided returns the items that are not undecided, each with the answers that leave its table as it is.
+func decided(all []config.DraftItem) (items []config.DraftItem) {
+	for _, item := range all {
+		if isUndecided(item.Questions, item.Awaits) {
+			continue
+		}
+		item.Nested = maps.Clone(item.Nested)
+		for _, q := range item.Questions {
+			answer, _ := q.WithoutSQL()
+			item.Nested[q.Key] = answer.Value
+		}
+		item.Questions = nil
+		items = append(items, item)
+	}
+	return items
+}
+
+// load loads the draft as run will, but only with the outboxes and tables that are decided, and with the first answer to the source's questions.
 // It logs in as the search has, because the role of the draft may not exist yet.
 func (r *Result) load(waits pgsession.Waits) (*source.Source, error) {
 	draft := r.Draft
 	draft.Values = maps.Clone(draft.Values)
 	delete(draft.Values, "postgres.password_file")
 	draft.Streams = nil // a preview needs none of its settings, and it may have a question
-	asks := func(item config.DraftItem) bool { return len(item.Questions) > 0 }
-	draft.Outboxes = slices.DeleteFunc(slices.Clone(draft.Outboxes), asks)
-	draft.Tables = slices.DeleteFunc(slices.Clone(draft.Tables), asks)
+	draft.Outboxes, draft.Tables = decided(draft.Outboxes), decided(draft.Tables)
 	for _, q := range draft.Questions {
 		draft.Answer(q.Answers[0])
 	}
@@ -137,7 +160,7 @@ func (f *Found) readNewest(ctx context.Context, previews *previewer) {
 	f.Message = render.Explained(newest).Message
 }
 
-// readPlans reads the plans of the outboxes that have no questions. One that cannot be counted gets a note.
+// readPlans reads the plans of the outboxes that are decided. One that cannot be counted gets a note.
 func (r *Result) readPlans(ctx context.Context, src *source.Source) {
 	conn, connectErr := connect(ctx, r.url, src.Config.Waits)
 	if connectErr == nil {
@@ -146,7 +169,7 @@ func (r *Result) readPlans(ctx context.Context, src *source.Source) {
 
 	for i := range r.Report.Outboxes {
 		outbox := &r.Report.Outboxes[i]
-		if len(outbox.Questions) > 0 {
+		if isUndecided(outbox.Questions, outbox.Awaits) {
 			continue
 		}
 

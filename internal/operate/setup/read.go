@@ -46,7 +46,7 @@ func Read(ctx context.Context, o Options, flags *pflag.FlagSet) (Facts, error) {
 	}
 
 	if o.URL != "" {
-		f.Database, f.SearchError = readDatabase(ctx, o)
+		f.Database, f.SearchError = readDatabase(ctx, o, f.Former)
 	}
 	mayGoOn := o.SearchIsOptional && ctx.Err() == nil
 	if f.SearchError != nil && !mayGoOn {

@@ -50,7 +50,7 @@ type Database struct {
 }
 
 // readDatabase searches the database at Options.URL. Its error is an *exitcode.Error.
-func readDatabase(ctx context.Context, o Options) (*Database, error) {
+func readDatabase(ctx context.Context, o Options, former config.Former) (*Database, error) {
 	if err := checkURL(o.URL); err != nil {
 		return nil, err
 	}
@@ -59,14 +59,14 @@ func readDatabase(ctx context.Context, o Options) (*Database, error) {
 	ctx, cancel := o.Waits.WhileAnswered(ctx, readSilence)
 	defer cancel()
 
-	db, err := search(ctx, o)
+	db, err := search(ctx, o, former)
 	if err != nil {
 		return nil, withExitCode(err)
 	}
 	return db, nil
 }
 
-func search(ctx context.Context, o Options) (*Database, error) {
+func search(ctx context.Context, o Options, former config.Former) (*Database, error) {
 	conn, err := connect(ctx, o.URL, o.Waits)
 	if err != nil {
 		return nil, err
@@ -92,7 +92,7 @@ func search(ctx context.Context, o Options) (*Database, error) {
 	if db.Signs, err = detect.ReadSigns(ctx, conn); err != nil {
 		return nil, err
 	}
-	if db.Proposal, err = detect.Tables(ctx, conn, detect.Request{Tables: o.Tables, Outboxes: o.Outboxes, Role: o.Role}); err != nil {
+	if db.Proposal, err = detect.Tables(ctx, conn, detect.Request{Tables: o.Tables, Outboxes: o.Outboxes, Role: o.Role, Former: former.Tables}); err != nil {
 		return nil, err
 	}
 	if db.ForeignSlots, err = detect.ForeignSlots(ctx, conn); err != nil {

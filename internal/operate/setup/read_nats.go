@@ -65,12 +65,13 @@ func readNATS(ctx context.Context, flags *pflag.FlagSet) NATS {
 	}
 
 	if info, err := conn.JetStream().AccountInfo(ctx); err == nil {
-		account := fitness.Account{Info: info}
+		account := natstier.Account{Info: info}
 		servers := fitness.MostServers(conn)
-		_, tier := account.Tier(account.ReplicasFor(wanted.Replicas, wanted.MaxBytes, servers))
+		plan := natstier.Plan(info, []natstier.Store{{Name: wanted.Name, Replicas: wanted.Replicas, Size: wanted.MaxBytes}}, servers)
+		_, tier := account.Tier(plan[wanted.Name])
 		n.NeedsSize = tier.Limits.MaxBytesRequired
 		exceeded, _ := account.Reserve(natstier.SafeReplicas, wanted.MaxBytes)
-		n.AccountHasRoom = exceeded == fitness.NoLimit
+		n.AccountHasRoom = exceeded == natstier.NoLimit
 		if !natstier.Allows(info, 1) {
 			n.TierReplicas = natstier.Choose(info, servers == 1)
 		}

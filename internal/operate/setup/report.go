@@ -45,6 +45,8 @@ type Found struct {
 	Questions []config.Question  `json:"questions,omitempty"` // those that are open
 	Message   *render.Message    `json:"message"`             // of the newest row that would be published, or else of the newest row
 	Problem   string             `json:"problem,omitempty"`   // why it has none, or why that row would be parked
+	// Awaits is the SQL of the answers that were chosen.
+	Awaits []string `json:"-"`
 
 	// Empty means that it has no row, which is its only Problem.
 	Empty bool `json:"-"`
@@ -86,6 +88,7 @@ func (d *decision) reportTables() {
 			Existing:  outbox.Existing(),
 			Notes:     append([]string{}, outbox.Notes...),
 			Questions: outbox.Questions,
+			Awaits:    outbox.Awaits,
 			Own:       outbox.Own,
 			Numbering: outbox.Numbering,
 		})
@@ -133,8 +136,7 @@ func summaryOf(t detect.Table) []string {
 		notes = append([]string{"Geometry: " + geometry + "."}, notes...)
 	}
 
-	columns, _ := t.Keys["columns"].([]string)
-	return []string{t.Name, strings.Join(t.Key, ", "), strconv.Itoa(len(columns)), identity, strings.Join(notes, " ")}
+	return []string{t.Name, strings.Join(t.Key, ", "), strconv.Itoa(len(t.Columns)), identity, strings.Join(notes, " ")}
 }
 
 // finishReport adds what follows from the complete draft.

@@ -18,3 +18,7 @@ const DumpsNested = `pronamespace = to_regnamespace('tidegate') AND proname IN (
 
 // CrashingPlace is the SQL condition that such a function exists.
 const CrashingPlace = "EXISTS (SELECT FROM pg_proc WHERE " + DumpsNested + ")"
+
+// LosesHeights is the SQL condition that a row of pg_proc is one of these functions as 0.13.0 and earlier have installed them. Outside EPSG:4326,
+// a height that is not finite costs a shape its place.
+const LosesHeights = `pronamespace = to_regnamespace('tidegate') AND proname IN ('place', 'previous_place') AND strpos(prosrc, 'ST_Transform(whole, 4326)') > 0`

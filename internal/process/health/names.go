@@ -34,7 +34,7 @@ const (
 	ProblemForeign    = "foreign"
 	ProblemMark       = "mark"    // the mark of a polled outbox is a new column, without the marks or the privilege of the former one
 	ProblemExtra      = "extra"   // a failover or a restore has undone rows of a polled outbox whose events are published
-	ProblemStale      = "stale"   // a row was updated by the transaction that inserted it, which a slot does not see
+	ProblemStale      = "stale"   // a row was updated by the transaction that inserted it, too late for its event
 	ProblemUntried    = "untried" // the permissions deny a subject that NATS may map like its neighbours, and that has had no event yet
 	ProblemRecord     = "record"
 	ProblemGeometry   = "geometry"

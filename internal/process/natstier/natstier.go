@@ -1,5 +1,5 @@
-// Package natstier knows which numbers of replicas a NATS account allows. In operator mode, an account can have its limits by tier: R1 for
-// all that has one replica, R3 for all that has three. It can then create no stream, bucket or consumer with another number.
+// Package natstier knows which numbers of replicas a NATS account allows, and has room for. In operator mode, an account can have its limits
+// by tier: R1 for all that has one replica, R3 for all that has three. It can then create no stream, bucket or consumer with another number.
 package natstier
 
 import (

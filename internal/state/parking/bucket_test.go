@@ -98,7 +98,7 @@ func (b *testBucket) awaitRequest(after uint64) (next *Received) {
 func checkWholeRow(b *testBucket) {
 	want := &Row{
 		Name: "n", Table: "t", Key: strings.Repeat("k", maxKey), Position: event.Position{Timeline: 2, Commit: 3, Index: 4}, Run: "r",
-		Late: event.LateRepair, State: Waiting, Reason: " 100%\r\n", Aggregate: "a", Marker: true, HasLeft: true,
+		Late: event.LateRepair, State: Waiting, Reason: " 100%\r\n", Aggregate: "a", Marker: true, HasLeft: true, LacksFeature: true,
 		Hash: -1 << 40, RowIdentity: -1 << 41, Remapped: 7, Queue: 1 << 33, ParkedAt: time.Unix(9, 1).UTC(),
 		ID: "i", AggregateType: "order", AggregateID: "ä", EventType: "truncated", Content: contentOf(strings.Repeat("0123456", 5000), "last"),
 	}

@@ -65,6 +65,8 @@ type Row struct {
 	Unmapped bool
 	// HasLeft is set if the row is a moved feature, and the message for its previous place is stored.
 	HasLeft bool
+	// LacksFeature is set if the row was parked because the table of its feature did not exist. The bridge retries it when it finds the feature.
+	LacksFeature bool
 
 	// Name identifies the row in the bucket. The others identify it to an operator, and are shortened.
 	Name, ID, AggregateType, AggregateID, EventType string
@@ -206,22 +208,23 @@ func PartOf(source, key string) string {
 
 // The headers of a row in the bucket, in addition to those of every message.
 const (
-	headerState       = "Tidegate-Parked"
-	headerReason      = "Tidegate-Reason"
-	headerTable       = "Tidegate-Table"
-	headerKey         = "Tidegate-Key"
-	headerLongID      = "Tidegate-Long-Id"
-	headerRun         = "Tidegate-Run"
-	headerAggregate   = "Tidegate-Aggregate"
-	headerHash        = "Tidegate-Hash"
-	headerRowIdentity = "Tidegate-Place"
-	headerRemapped    = "Tidegate-Remapped"
-	headerUnmapped    = "Tidegate-Unmapped"
-	headerHasLeft     = "Tidegate-Has-Left"
-	headerQueue       = "Tidegate-Queue"
-	headerParts       = "Tidegate-Parts"
-	headerParkedAt    = "Tidegate-Parked-At"
-	headerCommitted   = "Tidegate-Row-Committed-At" // repeats Content.CommittedAt for lists; older entries lack it
+	headerState        = "Tidegate-Parked"
+	headerReason       = "Tidegate-Reason"
+	headerTable        = "Tidegate-Table"
+	headerKey          = "Tidegate-Key"
+	headerLongID       = "Tidegate-Long-Id"
+	headerRun          = "Tidegate-Run"
+	headerAggregate    = "Tidegate-Aggregate"
+	headerHash         = "Tidegate-Hash"
+	headerRowIdentity  = "Tidegate-Place"
+	headerRemapped     = "Tidegate-Remapped"
+	headerUnmapped     = "Tidegate-Unmapped"
+	headerHasLeft      = "Tidegate-Has-Left"
+	headerLacksFeature = "Tidegate-Lacks-Feature"
+	headerQueue        = "Tidegate-Queue"
+	headerParts        = "Tidegate-Parts"
+	headerParkedAt     = "Tidegate-Parked-At"
+	headerCommitted    = "Tidegate-Row-Committed-At" // repeats Content.CommittedAt for lists; older entries lack it
 )
 
 const (
@@ -297,6 +300,9 @@ func (r *Row) fillHeaders(m *event.Message) {
 	}
 	if r.HasLeft {
 		add(headerHasLeft, "true")
+	}
+	if r.LacksFeature {
+		add(headerLacksFeature, "true")
 	}
 
 	add(event.HeaderID, short(r.ID))
@@ -412,5 +418,6 @@ func Read(source string, e *publish.Message) (r *Row, ok bool) {
 	r.Unmapped = get(headerUnmapped) != ""
 	r.LongID = get(headerLongID)
 	r.HasLeft = get(headerHasLeft) != ""
+	r.LacksFeature = get(headerLacksFeature) != ""
 	return r, true
 }

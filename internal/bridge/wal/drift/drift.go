@@ -210,7 +210,7 @@ func (m *Monitor) compare(ctx context.Context, sql *pgx.Conn, now *slot.Catalog)
 	case len(m.source.Slot.Tables) == 0 && errors.As(err, &missing):
 		fix := missing.Fix
 		if errors.Is(err, slot.ErrPublicationMissing) { // without the warning about the slot, which no outbox needs
-			fix = slot.CreatePublicationSQL(m.source.Slot.Publication, nil)
+			fix = slot.CreatePublicationSQL(m.source.Slot.Publication, nil, false)
 		}
 		return fmt.Errorf("check %s: %s: %w; to fix it: %s", missing.Object, missing.Seen, errorpolicy.ErrNoPublication, fix)
 	case m.baseline == nil, len(m.source.Slot.Tables) == 0:

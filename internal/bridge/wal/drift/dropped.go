@@ -26,22 +26,6 @@ func (m *Monitor) Baseline() *slot.Catalog { return m.baseline }
 // Seen returns the catalog that the check has read. The caller must not change it.
 func (c *Catalog) Seen() *slot.Catalog { return c.catalog }
 
-// HasLostFeatures reports whether the features of an outbox are gone for good now.
-func (m *Monitor) HasLostFeatures(ctx context.Context, o *source.Outbox) (lost bool, err error) {
-	if err := m.acquire(ctx); err != nil {
-		return false, err
-	}
-	known := m.known()
-	m.release()
-
-	err = m.ask(ctx, func(ctx context.Context, sql *pgx.Conn) error {
-		now, err := m.source.ReadCatalog(ctx, sql, known)
-		lost = err == nil && o.HasLostFeatures(now)
-		return err
-	})
-	return lost, err
-}
-
 // warnDropped logs each dropped outbox once.
 func (m *Monitor) warnDropped(now *slot.Catalog) {
 	for table := range now.Dropped() {

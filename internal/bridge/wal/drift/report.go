@@ -128,7 +128,7 @@ func (m *Monitor) Explain(err error, received decoder.LSN, left Point) error {
 	defer m.release()
 	c := m.source.Slot
 	from := m.lastGood
-	fix := slot.CreatePublicationSQL(c.Publication, slices.DeleteFunc(slices.Clone(c.Tables), m.baseline.Dropped().Has)) +
+	fix := slot.CreatePublicationSQL(c.Publication, slices.DeleteFunc(slices.Clone(c.Tables), m.baseline.Dropped().Has), false) +
 		"; if the bridge still reports it missing, the slot is at an LSN where it did not exist, and has to be replaced"
 	if received == 0 || received < m.lastGood.LSN {
 		from = left

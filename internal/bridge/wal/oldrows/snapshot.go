@@ -81,7 +81,12 @@ func (s *Snapshot) ReadSlot(ctx context.Context, src *source.Source, sql *pgx.Co
 	s.held = newKeySet(keysInMemory)
 	s.straddles = map[string]bool{}
 	s.inserts = 0
-	keys, err := newKeyReader(ctx, src, sql)
+	keys, err := newKeyReader(ctx, src, sql, func(table, key string, commit decoder.LSN) error {
+		if commit == kept.Covered.Commit {
+			s.straddles[table] = true
+		}
+		return s.held.add(table, key)
+	})
 	if err != nil {
 		return err
 	}
@@ -89,20 +94,18 @@ func (s *Snapshot) ReadSlot(ctx context.Context, src *source.Source, sql *pgx.Co
 	src.Log.Info("reading the slot ahead, to tell its rows from older ones", "from", kept.Confirmed.String(), "to", s.upto.String())
 	from := src.Slot
 	from.From = kept.Covered.Commit
-	confirmed, err := slot.Peek(ctx, from, sql, s.upto, func(row slot.Insert) error {
-		if row.Commit >= s.upto {
+	confirmed, err := slot.Peek(ctx, from, sql, s.upto, func(c slot.Change) error {
+		if c.Commit >= s.upto {
 			return nil
 		}
-		s.inserts++
-		table, key := keys.of(row)
-		if key == "" {
-			return nil
+		if c.Kind == decoder.KindInsert {
+			s.inserts++
 		}
-		if row.Commit == kept.Covered.Commit {
-			s.straddles[table] = true
-		}
-		return s.held.add(table, key)
+		return keys.take(c)
 	})
+	if err == nil {
+		err = keys.end()
+	}
 	if err == nil && confirmed != kept.Confirmed {
 		return errorpolicy.ErrConcurrentStart
 	}

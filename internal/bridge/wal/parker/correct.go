@@ -10,11 +10,12 @@ import (
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/bucket"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/retry"
 )
 
-// An operator may correct a parked row of an outbox with UPDATE. The slot does not send that, so a retry takes up to two turns:
+// An operator may correct a parked row of an outbox with UPDATE. The receiver ignores that, so a retry takes up to two turns:
 //
 //   - It tries the parked values, which are those that the application has committed.
 //   - If they cannot be published, and a command has asked for the retry, it reads the row from its table.
@@ -36,9 +37,9 @@ var (
 )
 
 // needsCorrection reports whether a row is to be read from its outbox, because r, which has its parked values, cannot be published. An
-// outbox that does not fit the configuration is no fault of these values.
+// outbox that does not fit the configuration, or lacks its feature table, is no fault of these values.
 func (p *parkedRow) needsCorrection(r *inflight.Row) bool {
-	isOwnFault := r.Unpublishable != nil && !errorpolicy.IsSchema(r.Unpublishable)
+	isOwnFault := r.Unpublishable != nil && !errorpolicy.IsSchema(r.Unpublishable) && !instance.LacksFeature(r.Unpublishable)
 	isFirstTurn := p.fault == nil && !p.corrected
 	return isOwnFault && isFirstTurn && r.Outbox.Changes == nil && p.isCommanded()
 }

@@ -57,7 +57,7 @@ func TestARowThatIsNoCorrectionStaysParked(t *testing.T) {
 	e.exec(ofTenant(1, "a", 2000) + ofTenant(2, "b", 2000) + ofTenant(3, "c", 100_000) + ofTenant(4, "d", 2000) + ofTenant(5, "e", 2000))
 	e.WantStates("parked 1, parked 2, parked 3, parked 4, parked 5")
 	e.exec(`DELETE FROM sent WHERE name = '1';
-		UPDATE sent SET content = NULL WHERE name IN ('2', '3');
+		UPDATE sent SET content = CASE name WHEN '3' THEN '{}' END WHERE name IN ('2', '3');
 		UPDATE sent SET content = 'small', added = added + '1 hour' WHERE name = '4';
 		UPDATE sent SET content = 'small' WHERE name = '5';
 		UPDATE sent SET (key, added) = (SELECT key, added FROM sent WHERE name = '5') WHERE name = '6'`)

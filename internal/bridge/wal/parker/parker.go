@@ -70,6 +70,9 @@ type Parker struct {
 	// fetchAfter is the earliest time for the next read after a failed one. It applies both to reads of parked rows and to reads of the
 	// rows that a command wants published.
 	fetchAfter time.Time
+	// finding is set while a background job searches for the features that rows lack. findAfter is the earliest time for the next.
+	finding   bool
+	findAfter time.Time
 	requests
 	space
 }
@@ -132,7 +135,7 @@ type parkedRow struct {
 // the same table row.
 func (p *parkedRow) isRequested() bool { return p.request != nil || p.follows }
 
-// isCommanded reports whether a command has asked for the row's retry or discard. Load's own retries do not count.
+// isCommanded reports whether a command has asked for the row's retry or discard. The Parker's own retries do not count.
 func (p *parkedRow) isCommanded() bool { return p.request != nil && p.request.revision != 0 }
 
 // fetcher reads rows in the background: parked ones from the bucket, and requested ones from their tables. It has no access to the Parker's
@@ -174,6 +177,7 @@ func (p *Parker) Step(now time.Time) {
 	p.startRequest(now)
 	p.startRefresh(now)
 	p.startForget(now)
+	p.startFinding(now)
 }
 
 // queueOf returns the queue in which r has to wait, or nil if there is none. A queue of r's whole table takes precedence over the queue

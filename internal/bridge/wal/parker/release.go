@@ -501,6 +501,7 @@ func (p *Parker) finishMove(kept *parkedRow, to *parkedQueue, now time.Time) {
 func (p *Parker) rewrite(kept *parkedRow, why error, now time.Time, done func(now time.Time)) {
 	kept.State, kept.Reason = parking.Waiting, ""
 	kept.Remapped, kept.Unmapped = 0, errorpolicy.IsSchema(why)
+	kept.LacksFeature = instance.LacksFeature(why)
 	refused := parking.RefusedBehindParked
 	if why != nil {
 		p.session.Log.Error("retry failed: the row stays parked", "error", parking.Readable(why.Error()), "row", kept.Name, "hint", parking.Hint)

@@ -5,6 +5,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/merge"
 	"github.com/tidegate-cdc/tidegate/internal/geo/features"
 	"github.com/tidegate-cdc/tidegate/internal/outboxsql"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -52,6 +53,8 @@ type tableBinding struct {
 	// outbox and binding are nil unless the table is a configured outbox.
 	outbox  *source.Outbox
 	binding *event.Binding
+	// merged is the outbox for the receiver's window.
+	merged *merge.Table
 	// drift says why the outbox cannot be read with these columns, or is nil. binding then reads those that it can.
 	drift error
 	// older means that binding also has the columns that were added to the table after relation.
@@ -121,6 +124,9 @@ func (r *receiver) bind(rel *decoder.Relation) *tableBinding {
 	}
 	r.warnUnmapped(last, b)
 
+	if b.outbox != nil {
+		b.merged = merge.NewTable(rel, b.binding, b.selects)
+	}
 	if b.outbox != nil && b.outbox.FeatureTable != nil {
 		b.announces = r.directChangesOf(b.outbox.FeatureTable.Name)
 	}
@@ -160,6 +166,11 @@ func (b *tableBinding) complete(values decoder.Tuple) decoder.Tuple {
 		return outboxsql.WithNulls(b.binding, values)
 	}
 	return values
+}
+
+// selects reports whether outboxes[].only includes a row.
+func (b *tableBinding) selects(values decoder.Tuple) bool {
+	return b.binding.Selects(b.complete(values))
 }
 
 // warnUnmapped logs the columns that an outbox has lost although it can still be read: those that were found by their default names.

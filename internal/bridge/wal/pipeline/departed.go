@@ -2,10 +2,8 @@ package pipeline
 
 import (
 	"context"
-	"slices"
 	"time"
 
-	"github.com/tidegate-cdc/tidegate/internal/geo/lookup"
 	"github.com/tidegate-cdc/tidegate/internal/retry"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 )
@@ -33,19 +31,15 @@ func (s *Session) keepDeparted() {
 	}
 }
 
-// isolateLookups keeps a table of features from stopping the others. If it was dropped, events get no geometry. If PostgreSQL refuses
-// to read it otherwise, the rows of its outbox are parked, unless nothing else could go on.
+// isolateLookups keeps a table of features from stopping the others. If it has gone, or if PostgreSQL refuses to read it and something else
+// could go on, the rows of its outbox are parked. A table that was never seen is a mistake in the configuration, and counts as refused.
 func (s *Session) isolateLookups() {
-	if s.o.Postgres.HasLostFeatures == nil {
-		return
-	}
-	outboxes := s.source().Outboxes
-	s.transformer.Lookup.IsDropped = func(ctx context.Context, t *lookup.Table) (bool, error) {
-		i := slices.IndexFunc(outboxes, func(o *source.Outbox) bool { return o.Features == t })
-		if i < 0 {
-			return false, nil
+	s.transformer.AwaitsTable = func(_ context.Context, o *source.Outbox) (bool, error) {
+		if s.o.Catalog == nil {
+			return true, nil
 		}
-		return s.o.Postgres.HasLostFeatures(ctx, outboxes[i])
+		_, seen := s.o.Catalog.Features[o.Features.Table]
+		return seen, nil
 	}
 	if len(s.source().All()) > 1 {
 		s.transformer.OnRefused = func(o *source.Outbox) { s.unread.Store(o, true) }
@@ -81,9 +75,6 @@ func (s *Session) watchDeparted(ctx context.Context) error {
 func (s *Session) mayLookUpAgain(ctx context.Context, o *source.Outbox) bool {
 	ctx, cancel := context.WithTimeout(ctx, source.AnswerTimeout)
 	defer cancel()
-	if _, err := source.TryLookup(ctx, s.source().Config, o.Features); err == nil {
-		return true
-	}
-	lost, _ := s.o.Postgres.HasLostFeatures(ctx, o) // the next round asks again
-	return lost
+	_, err := source.TryLookup(ctx, s.source().Config, o.Features)
+	return err == nil
 }

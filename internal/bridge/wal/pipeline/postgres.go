@@ -6,7 +6,6 @@ import (
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/drift"
 	"github.com/tidegate-cdc/tidegate/internal/geo/lookup"
-	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
 	"github.com/tidegate-cdc/tidegate/slot"
 )
@@ -20,8 +19,6 @@ type Postgres struct {
 	Tables        TableWatcher
 	// Server may be nil if no commit waits for a standby, and no outbox has partitions.
 	Server Server
-	// HasLostFeatures must behave as that of *drift.Monitor does. If it is nil, a refused look-up ends the session.
-	HasLostFeatures func(context.Context, *source.Outbox) (bool, error)
 }
 
 // Server answers what the replication stream does not show about its rows. It must behave as *drift.Monitor does.

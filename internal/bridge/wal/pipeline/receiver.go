@@ -8,9 +8,9 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
-	"github.com/tidegate-cdc/tidegate/internal/accounting/stale"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/metrics"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/merge"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
 	"github.com/tidegate-cdc/tidegate/internal/geo/features"
 	"github.com/tidegate-cdc/tidegate/internal/source"
@@ -23,7 +23,7 @@ import (
 // inserts yields two rows, and then a milestone at the end of its commit record.
 //
 // The receiver runs on the goroutine of the replication connection, so it only copies data and never waits. Otherwise a
-// slow NATS server would keep the connection from sending its status updates. Only checkRollback may wait.
+// slow NATS server would keep the connection from sending its status updates. Only rolledBack and stale may wait.
 type receiver struct {
 	// How far the replication stream has been read.
 
@@ -99,14 +99,16 @@ type receiver struct {
 
 	// Where rows go.
 
-	pool *inflight.Pool
+	// window holds the latest outbox rows of the open transaction, which may still update them: see updates.go.
+	window merge.Window[insertion]
+	// stale reports a row that was updated after it had left the window.
+	stale func(merge.Stale) error
+	pool  *inflight.Pool
 	// pending collects rows and milestones. Flush passes them to out when the connection has processed all bytes that
 	// it has read.
 	pending []inflight.Item
 	// out is the queue to the transformer.
 	out *inflight.Queue
-	// sampler keeps some inserts, to find out whether their transactions have updated them. It may be nil.
-	sampler *stale.Sampler
 
 	// When reading pauses: see Full.
 
@@ -152,15 +154,9 @@ func (r *receiver) Handle(m *decoder.Message, _ decoder.LSN) error {
 	case decoder.KindInsert:
 		return r.insert(m)
 	case decoder.KindCommit:
-		r.commit(m.Commit.EndLSN)
+		return r.commit(m.Commit.EndLSN)
 	case decoder.KindUpdate, decoder.KindDelete:
-		published := r.tableChanged(m.Relation, m, nil)
-		b := r.bind(m.Relation)
-		if b.features != nil {
-			r.featureChanged(b, m)
-		} else if !published && b.role != rolePublishedTable {
-			r.ignore(m)
-		}
+		r.changed(m)
 	case decoder.KindTruncate:
 		r.truncate(m)
 	case decoder.KindLogical:
@@ -177,9 +173,29 @@ func (r *receiver) Handle(m *decoder.Message, _ decoder.LSN) error {
 	return nil
 }
 
+// changed processes an update or a delete.
+func (r *receiver) changed(m *decoder.Message) {
+	published := r.tableChanged(m.Relation, m, nil)
+	b := r.bind(m.Relation)
+	if b.features != nil {
+		r.featureChanged(b, m)
+	}
+	switch {
+	case published:
+	case b.outbox != nil && m.Kind == decoder.KindUpdate:
+		r.update(b, m, nil)
+	case b.features == nil && b.role != rolePublishedTable:
+		r.ignore(m)
+	}
+}
+
 // commit ends the open transaction, and adds a milestone at end, the LSN after its commit record.
-func (r *receiver) commit(end decoder.LSN) {
-	r.sampler.Commit(end)
+func (r *receiver) commit(end decoder.LSN) error {
+	for _, row := range r.window.Commit() {
+		if err := r.stale(row); err != nil {
+			return err
+		}
+	}
 	r.pending = r.geometry.End(r.pending)
 	for _, d := range r.directChanges {
 		d.End(r.metrics.DirectChanges)
@@ -187,12 +203,11 @@ func (r *receiver) commit(end decoder.LSN) {
 	r.pending = inflight.AppendMilestone(r.pending, end, end)
 	r.lastCommit = end
 	r.reached(end)
+	return nil
 }
 
-// Oversize handles a row that is larger than publish.max_row, of which only the first columns were read. An insert into
-// an outbox is passed on as a row that cannot be published, so that the loop parks it. The insert is skipped instead if
-// the checkpoint covers it, or if its first columns show that outboxes[].only excludes it. An update is not an event,
-// and gets no position. Changes of published tables go to HandlePart instead.
+// Oversize handles a row that is larger than publish.max_row, of which only the first columns were read. Changes of published tables,
+// and updates of outboxes, go to HandlePart instead.
 func (r *receiver) Oversize(e *slot.TooLargeError) error {
 	b := r.bind(e.Relation)
 	if b.features != nil {
@@ -202,24 +217,10 @@ func (r *receiver) Oversize(e *slot.TooLargeError) error {
 		return nil
 	}
 	at, isEvent, err := r.position(b)
-	if err != nil || !isEvent || at.Compare(r.storedUpTo) <= 0 {
-		return err
+	if isEvent {
+		r.window.Insert(b.merged, e.Values(), e, insertion{binding: b, at: at})
 	}
-	rec := r.record(b, at, partOf(e))
-	for i := len(e.Prefix); i < len(e.Relation.Columns); i++ {
-		// Mark the columns that were not read as unknown. As NULL, they would get a default value, or make the filter
-		// exclude the row.
-		rec.Values[i].Kind = decoder.ValueUnchanged
-	}
-	if r.filters(b, rec.Values) {
-		return nil
-	}
-	rec.Unreadable = e
-	if b.drift != nil {
-		rec.Unreadable = fmt.Errorf("%w; %w", b.drift, e)
-	}
-	r.add(r.pool.Row(rec))
-	return nil
+	return err
 }
 
 // partOf returns the columns of an oversized row that were read, and NULL for the others.
@@ -268,6 +269,7 @@ func (r *receiver) Full() bool {
 
 // featureChanged processes a change in a features table whose geometries are taken from the WAL.
 func (r *receiver) featureChanged(b *tableBinding, m *decoder.Message) {
+	r.window.Count(merge.Size(m.Old) + merge.Size(m.New)) // so that rows leave the window before their geometries are dropped
 	features.FillUnchanged(m)
 	for _, p := range b.features {
 		r.pending = r.geometry.Change(r.pending, p, m)
@@ -279,6 +281,7 @@ func (r *receiver) featureChanged(b *tableBinding, m *decoder.Message) {
 // feature has changed, so any geometry that the transaction has written so far may be outdated. Those geometries are
 // dropped, and the rows that wait for a geometry from the WAL get theirs by SQL instead.
 func (r *receiver) oversizedFeatureChange(b *tableBinding, e *slot.TooLargeError) {
+	r.window.Evict()
 	r.pending = r.geometry.Missed(r.pending)
 	m := decoder.Message{Kind: decoder.KindInsert, New: partOf(e)}
 	if e.Update {
@@ -293,7 +296,7 @@ func (r *receiver) oversizedFeatureChange(b *tableBinding, e *slot.TooLargeError
 // two events have the indexes 0 and 2.
 //
 // A row must get the same position each time the slot sends it. So position must be called exactly once for each
-// insert, even if the insert is then skipped or filtered.
+// insert, even if the insert is then skipped or filtered. Otherwise a change of the filter would shift the other rows.
 func (r *receiver) position(b *tableBinding) (at event.Position, isEvent bool, err error) {
 	switch b.role {
 	case roleCounted:
@@ -320,10 +323,7 @@ func (r *receiver) position(b *tableBinding) (at event.Position, isEvent bool, e
 	return at, b.outbox != nil, nil
 }
 
-// insert turns an insert into an outbox into a row, unless outboxes[].only excludes the insert or the checkpoint covers
-// it. For example, if the checkpoint's position is index 1 of a transaction with four inserts, indexes 0 and 1 are
-// skipped here, and 2 and 3 are passed on. If the stream has stored index 2 after the checkpoint was saved,
-// Preparer.SkipStored skips that row later.
+// insert processes an insert. One into an outbox waits in the window.
 func (r *receiver) insert(m *decoder.Message) error {
 	b := r.bind(m.Relation)
 	if b.features != nil {
@@ -333,48 +333,10 @@ func (r *receiver) insert(m *decoder.Message) error {
 		return nil
 	}
 	at, isEvent, err := r.position(b)
-	if err != nil || !isEvent {
-		return err
+	if isEvent {
+		r.window.Insert(b.merged, m.New, nil, insertion{binding: b, at: at})
 	}
-	if b.drift == nil { // before the filter, because an update can make a row match it
-		r.sampler.Insert(b.outbox, b.binding, b.complete(m.New), &r.begin)
-	}
-	if r.filters(b, m.New) {
-		return nil
-	}
-	stored := at.Compare(r.storedUpTo) <= 0
-	if stored {
-		r.metrics.Skipped.Inc()
-		// A stored row of the transaction in which the checkpoint lies is still needed if it has a geometry: the same
-		// feature's next event in that transaction must know where the feature was before. So the row goes to
-		// TxGeometry, which notes the geometry and then drops the row.
-		if b.outbox.FeatureTable == nil || at.Commit != r.storedUpTo.Commit {
-			return nil
-		}
-	}
-	row := r.pool.Row(r.record(b, at, m.New))
-	row.Pub.Done = stored
-	r.add(row)
-	return nil
-}
-
-// filters reports whether outboxes[].only excludes an insert, and counts an excluded insert in the metrics. Call it
-// only after position: an excluded insert must use up its index too. Otherwise a change of the filter would give other
-// positions to the rows of a transaction that the slot sends again.
-func (r *receiver) filters(b *tableBinding, values decoder.Tuple) bool {
-	if b.binding.Selects(b.complete(values)) {
-		return false
-	}
-	r.metrics.Filtered.Inc()
-	return true
-}
-
-// record returns the record of an insert in the open transaction.
-func (r *receiver) record(b *tableBinding, at event.Position, values decoder.Tuple) inflight.Record {
-	return inflight.Record{
-		Outbox: b.outbox, Binding: b.binding, Values: b.complete(values), Unreadable: b.drift,
-		Origin: inflight.Origin{Position: at, CommittedAt: r.begin.CommitTime, XID: r.begin.XID},
-	}
+	return err
 }
 
 // add appends a row to r.pending, and flushes once 256 items have collected. One read from the socket can bring
@@ -387,7 +349,7 @@ func (r *receiver) add(row *inflight.Row) {
 	}
 }
 
-// ignore logs a change that is not published, once for each table and kind. Only inserts into an outbox are events.
+// ignore logs a change that is not published, once for each table and kind. Only inserts into an outbox are events, with their updates.
 func (r *receiver) ignore(m *decoder.Message) {
 	name := "(several)"
 	if m.Relation != nil {

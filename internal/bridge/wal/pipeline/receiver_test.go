@@ -10,6 +10,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/metrics"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/merge"
 	"github.com/tidegate-cdc/tidegate/internal/geo/features"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
@@ -60,6 +61,7 @@ func newTestReceiver(t *testing.T) *testReceiver {
 		out: inflight.NewQueue(), routed: inflight.NewQueue(), budget: inflight.NewBudget(1 << 20), pool: new(inflight.Pool), metrics: metrics.New("s"),
 		log: discard, bindings: map[uint32]*tableBinding{}, warned: map[string]bool{}, directChanges: map[string]*features.DirectChanges{},
 	}
+	s.window.Release = s.release
 	s.geometry, s.storedBefore = inflight.NewTxGeometry(s.budget), time.Unix(2, 0) // after each commit
 	return &testReceiver{receiver: s, t: t, lsn: 0x1000, last: new(decoder.Message)}
 }
@@ -90,8 +92,9 @@ func (f *testReceiver) commit() {
 	f.handle(&decoder.Message{Kind: decoder.KindCommit, Commit: decoder.Commit{EndLSN: f.lsn + 0x30}})
 }
 
-// items returns the items that the receiver passed on.
+// items returns the items that the receiver has passed on, and the rows of the open transaction.
 func (f *testReceiver) items() []inflight.Item {
+	f.window.Evict()
 	f.Flush()
 	return f.out.Take(nil)
 }
@@ -257,7 +260,7 @@ func TestReceiverPausesBeforeTheStartAndAboveTheMemoryLimit(t *testing.T) {
 		t.Fatal("full after the start, with an unused budget")
 	}
 	f.begin()
-	f.handle(&decoder.Message{Kind: decoder.KindInsert, Relation: outboxRelation(1, "outbox"), New: tuple("a", "order", "o", "placed", string(make([]byte, 2<<20)), someTime)})
+	f.handle(&decoder.Message{Kind: decoder.KindInsert, Relation: outboxRelation(1, "outbox"), New: tuple("a", "order", "o", "placed", string(make([]byte, merge.MostBytes)), someTime)})
 	if !f.Full() {
 		t.Fatal("takes more rows above the budget")
 	}

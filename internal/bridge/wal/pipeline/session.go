@@ -14,6 +14,7 @@ import (
 	"github.com/tidegate-cdc/tidegate/internal/bridge/instance"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/liveness"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/drift"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/merge"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/streamcheck"
 	"github.com/tidegate-cdc/tidegate/internal/compare/history"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
@@ -206,7 +207,6 @@ func NewSession(b *instance.Resources, o Options) *Session {
 		directChanges: map[string]*features.DirectChanges{},
 		pool:          &b.Pool,
 		out:           s.in,
-		sampler:       b.Samples.Sampler(b.Source),
 		budget:        s.budget,
 		routed:        s.routed,
 		metrics:       b.Metrics,
@@ -215,6 +215,7 @@ func NewSession(b *instance.Resources, o Options) *Session {
 		contestPrefix: owner.ContestPrefix(b.Source.Slot.Slot),
 		contested:     b.Contested,
 	}
+	s.receiver.window.Release = s.receiver.release
 	for _, o := range b.Source.Outboxes {
 		s.receiver.outboxes[o.Table.Name] = o
 	}
@@ -364,6 +365,7 @@ func (s *Session) prepare(ctx context.Context) (err error) {
 	s.receiver.storedUpTo = s.saved.Position
 	s.receiver.storedBefore = history.CoveredBefore(&s.saved)
 	s.receiver.rolledBack = func(since time.Time) error { return s.endAfterRollback(ctx, since) }
+	s.receiver.stale = func(row merge.Stale) error { return s.recordStale(ctx, row) }
 	if s.saved.Overlaps {
 		s.transformer.SkipOverlap(s.WALEnd(), s.saved.ForeignUpTo, s.Log)
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/internal/bridge/inflight"
+	"github.com/tidegate-cdc/tidegate/internal/bridge/wal/merge"
 	"github.com/tidegate-cdc/tidegate/internal/source"
 	"github.com/tidegate-cdc/tidegate/internal/tables/changes"
 	"github.com/tidegate-cdc/tidegate/slot"
@@ -164,6 +165,7 @@ func (r *receiver) tableChanged(rel *decoder.Relation, m *decoder.Message, tooLa
 		return false
 	}
 
+	r.window.Count(merge.Size(m.Old) + merge.Size(m.New))
 	covered := r.isCovered(t)
 	origin := inflight.Origin{Position: r.at, CommittedAt: r.begin.CommitTime, XID: r.begin.XID}
 	r.at.Index++
@@ -201,20 +203,24 @@ func (r *receiver) tableChanged(rel *decoder.Relation, m *decoder.Message, tooLa
 			if r.copier != nil {
 				r.copier.Changed(t.outbox, r.begin.XID, &all[i])
 			}
-			r.add(r.pool.Row(inflight.ChangeRecord(t.outbox, all[i], origin)))
+			r.addInOrder(r.pool.Row(inflight.ChangeRecord(t.outbox, all[i], origin)))
 		}
 		origin.Position.Index++
 	}
 	return true
 }
 
-// Wanted returns the columns to read of a change above publish.max_row, or nil unless it is that of a published table.
-func (r *receiver) Wanted(rel *decoder.Relation) (columns, key []int) {
-	t := r.counted(rel)
+// Wanted returns the columns to read of a change above publish.max_row, or nil unless it is that of a published table, or an update of
+// an outbox.
+func (r *receiver) Wanted(e *slot.TooLargeError) (columns, key []int) {
+	t := r.counted(e.Relation)
 	if t == nil {
+		if b := r.bind(e.Relation); b.outbox != nil && e.Update {
+			return b.merged.Wanted()
+		}
 		return nil, nil
 	}
-	t.bind(rel)
+	t.bind(e.Relation)
 	if t.reader == nil {
 		return []int{}, nil // it still takes its positions
 	}
@@ -223,7 +229,8 @@ func (r *receiver) Wanted(rel *decoder.Relation) (columns, key []int) {
 
 // HandlePart processes such a change. It is parked unless the wanted columns are complete.
 func (r *receiver) HandlePart(m *decoder.Message, e *slot.TooLargeError, complete bool) error {
-	if b := r.bind(m.Relation); b.features != nil {
+	b := r.bind(m.Relation)
+	if b.features != nil {
 		r.oversizedFeatureChange(b, e)
 	}
 	var tooLarge error
@@ -231,7 +238,9 @@ func (r *receiver) HandlePart(m *decoder.Message, e *slot.TooLargeError, complet
 		e.Prefix = nil // the error's text must not show an unpublished column
 		tooLarge = e
 	}
-	r.tableChanged(m.Relation, m, tooLarge)
+	if !r.tableChanged(m.Relation, m, tooLarge) {
+		r.update(b, m, tooLarge)
+	}
 	return nil
 }
 

@@ -161,7 +161,7 @@ func TestChangesThatAreLeftOutKeepTheirPositions(t *testing.T) {
 	for _, f := range []*tableReceiver{refused, suspended, renamed, replaced} {
 		f.sendEveryKindOfChange()
 		f.wantChanges("3 changed c", "7 truncated $all", "8 placed o")
-		columns, _ := f.Wanted(f.piers)
+		columns, _ := f.Wanted(&slot.TooLargeError{Relation: f.piers})
 		if columns == nil {
 			t.Error("an oversized change would not take its positions")
 		}

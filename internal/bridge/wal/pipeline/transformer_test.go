@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/nats-io/nats.go"
 
@@ -68,7 +69,11 @@ func (l *testPipeline) row(id, aggregate, payload string) {
 func TestRowAllocatesOnlyTheTextOfItsMessage(t *testing.T) {
 	l := newTestPipeline(t)
 	l.begin()
-	rec := l.record(l.bind(outboxRelation(1, "outbox")), l.at, tuple("1", "order", "o", "placed", "{}", someTime))
+	b := l.bind(outboxRelation(1, "outbox"))
+	rec := inflight.Record{
+		Outbox: b.outbox, Binding: b.binding, Values: tuple("1", "order", "o", "placed", "{}", someTime),
+		Origin: inflight.Origin{Position: l.at, CommittedAt: time.Unix(1, 0), XID: 7},
+	}
 	const rows = 256
 	items := make([]inflight.Item, rows)
 	allocations := testing.AllocsPerRun(20, func() {

@@ -133,7 +133,6 @@ func (s *Starter) sessionOptions(lock *slotlock.Lock, next pipeline.StartMode, f
 		ReplayOnly:   s.replayOnly(),
 		Postgres: pipeline.Postgres{
 			Connect: found.connectSlot(lock), WatchShutdown: watchShutdown, Drift: s.drift, Tables: s.tableWatcher, Server: s.drift,
-			HasLostFeatures: s.drift.HasLostFeatures,
 		},
 	}
 	if srv.Slot != nil && cp != nil {

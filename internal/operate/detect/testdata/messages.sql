@@ -29,13 +29,13 @@ CREATE TABLE blank_topic_outbox (id serial PRIMARY KEY, topic text NOT NULL DEFA
 -- null_type_outbox: subject: outbox.{event_type...} | default: event
 CREATE TABLE null_type_outbox (id serial PRIMARY KEY, event_type text, payload jsonb);
 
--- flat_outbox: rows event_type: {column: payload, path: topic | rows subject: outbox.{event_type...} | !columns.payload | empty Run init again when it has a row
+-- flat_outbox: rows event_type: {column: payload, path: topic | rows subject: outbox.{event_type...} | !columns.payload | empty run init again when it has a row
 CREATE TABLE flat_outbox (id serial PRIMARY KEY, payload jsonb);
 
 -- header_topic_outbox: rows event_type: {column: metadata, path: topic | rows subject: outbox.{event_type...}
 CREATE TABLE header_topic_outbox (id serial PRIMARY KEY, payload bytea, metadata jsonb);
 
--- wrapped_outbox: rows payload: {column: message, path: body} | rows headers: {column: message, path: headers} | rows aggregate_id: {column: message, path: key | rows subject: outbox.{event_type...} | rows id: {column: message, path: id} | rows is published as the body | empty Run init again
+-- wrapped_outbox: rows payload: {column: message, path: body} | rows headers: {column: message, path: headers} | rows aggregate_id: {column: message, path: key | rows subject: outbox.{event_type...} | rows id: {column: message, path: id} | rows is published as the body | empty run init again
 CREATE TABLE wrapped_outbox (id serial PRIMARY KEY, message jsonb);
 
 -- encoded_outbox: rows payload: {column: data, path: Body, decode: base64} | empty application/json
@@ -66,7 +66,7 @@ CREATE TABLE avro_outbox (id serial PRIMARY KEY, type text NOT NULL, payload byt
 -- watermill_forwarder_topic: payload: {column: payload, path: payload, decode: base64} | headers: {column: payload, path: metadata} | Watermill's forwarder | !Run init again
 CREATE TABLE watermill_forwarder_topic ("offset" bigserial, uuid varchar(36) NOT NULL, payload json, metadata json);
 
--- watermill_events: rows decode: base64 | rows path: destination_topic | empty Run init again
+-- watermill_events: rows decode: base64 | rows path: destination_topic | empty run init again
 CREATE TABLE watermill_events (LIKE watermill_forwarder_topic INCLUDING ALL);
 
 -- watermill_freight_forwarders: empty decode: base64
