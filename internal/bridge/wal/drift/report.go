@@ -10,6 +10,8 @@ import (
 
 	"github.com/jackc/pgx/v5/pgtype"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/tidegate-cdc/tidegate/decoder"
 	"github.com/tidegate-cdc/tidegate/event"
 	"github.com/tidegate-cdc/tidegate/internal/errorpolicy"
@@ -124,15 +126,26 @@ func (m *Monitor) Explain(err error, received decoder.LSN, left Point) error {
 	if len(m.source.Slot.Tables) == 0 {
 		return fmt.Errorf("read replication stream: %w for a time; the bridge takes a new snapshot of each table", errorpolicy.ErrNoPublication)
 	}
+	keyed := m.areKeyed()
 	_ = m.acquire(context.Background()) // does not block for long: checks are bounded
 	defer m.release()
 	c := m.source.Slot
 	from := m.lastGood
-	fix := slot.CreatePublicationSQL(c.Publication, slices.DeleteFunc(slices.Clone(c.Tables), m.baseline.Dropped().Has), false) +
+	fix := slot.CreatePublicationSQL(c.Publication, slices.DeleteFunc(slices.Clone(c.Tables), m.baseline.Dropped().Has), keyed) +
 		"; if the bridge still reports it missing, the slot is at an LSN where it did not exist, and has to be replaced"
 	if received == 0 || received < m.lastGood.LSN {
 		from = left
 		fix = "the slot cannot advance past an LSN where the publication did not exist, and has to be replaced"
 	}
 	return m.driftError(&slot.DriftError{Object: shown.Object, Seen: shown.Seen, Fix: fix, Err: shown.Err}, from, Point{At: time.Now()})
+}
+
+// areKeyed is slot.AreKeyed for the outboxes. Without an answer it is false, which breaks no statement of the application.
+func (m *Monitor) areKeyed() (keyed bool) {
+	defer m.Disconnect()
+	_ = m.ask(context.Background(), func(ctx context.Context, sql *pgx.Conn) (err error) {
+		keyed, err = slot.AreKeyed(ctx, sql, m.source.Slot.Tables)
+		return err
+	})
+	return keyed
 }
