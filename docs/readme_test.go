@@ -66,9 +66,6 @@ func publishGeometry(t *testing.T, isAddedLater bool) {
 		t.Errorf("the README shows:\n%s\nbut the stream has:\n%s", shown, stored)
 	}
 
-	testkit.Eventually(t, time.Minute, func() bool { // a slot that is older than the publication first has to pass its creation
-		return testkit.Value[bool](t, pg.URL("app"), "SELECT EXISTS (SELECT FROM pg_stat_activity WHERE query LIKE 'START_REPLICATION%tidegate_features%')")
-	}, "the bridge reads the features' changes")
 	testkit.Exec(t, pg.URL("app"), submatch("(?s)When you move.*?```sql\n(.*?)```", section))
 	testkit.Eventually(t, time.Minute, func() bool {
 		m, err := stream.GetMsg(t.Context(), 2)

@@ -42,6 +42,7 @@ func (s *Session) ReadTables(ctx context.Context, sql *pgx.Conn) (err error) {
 	s.withoutFeatures = b.Source.Slot.Features != "" && s.o.Created == nil && s.o.Found.Confirmed < s.o.FeaturesFrom
 	if s.withoutFeatures {
 		s.slot.Features = ""
+		s.receiver.until = s.o.FeaturesFrom // later events need their previous places
 		s.Log.Warn("looking up geometries until the slot has passed the creation of the features' publication", "publication", b.Source.Slot.Features, "lsn", s.o.FeaturesFrom.String())
 	} else {
 		s.receiver.featureTables = b.Source.FeatureTables

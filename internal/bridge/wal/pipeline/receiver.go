@@ -40,6 +40,9 @@ type receiver struct {
 	// changes of published tables, so their rows cannot get the same indexes as before. They are numbered from
 	// renumberedIndex instead of 0, or the checkpoint might seem to cover them.
 	renumbered *changes.Range
+	// until is the commit LSN from which transactions are left to the next session, or 0. ended is set at the first of them.
+	until decoder.LSN
+	ended atomic.Bool
 
 	// What earlier sessions have stored.
 
@@ -140,6 +143,14 @@ type receiver struct {
 // Handle processes one message of the replication stream. An error ends the session. Rows collect in r.pending until
 // Flush.
 func (r *receiver) Handle(m *decoder.Message, _ decoder.LSN) error {
+	if m.Kind == decoder.KindBegin && r.until != 0 && m.Begin.FinalLSN >= r.until {
+		r.Idle(r.until)
+		r.ended.Store(true)
+	}
+	if r.ended.Load() {
+		return nil
+	}
+
 	switch m.Kind {
 	case decoder.KindBegin:
 		r.begin = m.Begin
@@ -209,6 +220,9 @@ func (r *receiver) commit(end decoder.LSN) error {
 // Oversize handles a row that is larger than publish.max_row, of which only the first columns were read. Changes of published tables,
 // and updates of outboxes, go to HandlePart instead.
 func (r *receiver) Oversize(e *slot.TooLargeError) error {
+	if r.ended.Load() {
+		return nil
+	}
 	b := r.bind(e.Relation)
 	if b.features != nil {
 		r.oversizedFeatureChange(b, e)
@@ -235,6 +249,9 @@ func partOf(e *slot.TooLargeError) decoder.Tuple {
 // Idle adds a milestone at walEnd, up to which the server has read its WAL. So the slot advances even while no outbox
 // is written. Idle is called only while no transaction is open in the stream.
 func (r *receiver) Idle(walEnd decoder.LSN) {
+	if r.ended.Load() {
+		return
+	}
 	// A walsender that has caught up reports the end of each commit once more. That LSN has its milestone already, and
 	// a second milestone would wake the transformer and the loop for nothing.
 	if walEnd > r.lastCommit {
@@ -260,7 +277,7 @@ func (r *receiver) Flush() {
 // The queues have limits of their own so that rows which wait for a geometry look-up cannot use up the budget. The
 // transformer would then have no memory for a look-up until all earlier rows are stored.
 func (r *receiver) Full() bool {
-	toldToPause := !r.started.Load() || r.awaitsAttachCheck.Load() || r.awaitsPartsCheck.Load() || r.saturated.Load()
+	toldToPause := !r.started.Load() || r.ended.Load() || r.awaitsAttachCheck.Load() || r.awaitsPartsCheck.Load() || r.saturated.Load()
 	if toldToPause {
 		return true
 	}

@@ -213,6 +213,9 @@ func (r *receiver) tableChanged(rel *decoder.Relation, m *decoder.Message, tooLa
 // Wanted returns the columns to read of a change above publish.max_row, or nil unless it is that of a published table, or an update of
 // an outbox.
 func (r *receiver) Wanted(e *slot.TooLargeError) (columns, key []int) {
+	if r.ended.Load() {
+		return nil, nil
+	}
 	t := r.counted(e.Relation)
 	if t == nil {
 		if b := r.bind(e.Relation); b.outbox != nil && e.Update {
