@@ -19,11 +19,13 @@ type FeatureTable struct {
 	// Absent means that nothing has its name, and Dropped that its OID is gone too.
 	Absent  bool `json:"-"`
 	Dropped bool `json:"-"`
+	// Unlisted means that its name is known from before, and that the features' publication exists without it, as after a reload.
+	Unlisted bool `json:"-"`
 }
 
 // ReadFeatures sets c.Features for the named tables, without Uncounted. It leaves out those that neither exist, nor are known to
-// an earlier catalog, which may be nil.
-func (c *Catalog) ReadFeatures(ctx context.Context, conn *pgx.Conn, before *Catalog, tables []string) error {
+// an earlier catalog, which may be nil. publication is Config.Features.
+func (c *Catalog) ReadFeatures(ctx context.Context, conn *pgx.Conn, before *Catalog, tables []string, publication string) error {
 	c.Features = map[string]FeatureTable{}
 	if len(tables) == 0 {
 		return nil
@@ -37,16 +39,17 @@ func (c *Catalog) ReadFeatures(ctx context.Context, conn *pgx.Conn, before *Cata
 		former[i] = known[name].OID
 	}
 
-	const query = `SELECT named.name, found.oid IS NULL,
+	query := `SELECT named.name, found.oid IS NULL,
 			CASE WHEN found.oid IS NULL THEN named.former WHEN found.relkind IN ('r', 'p') THEN found.oid ELSE 0::oid END,
-			found.oid IS NULL AND named.former <> 0 AND NOT EXISTS (SELECT FROM pg_class WHERE oid = named.former)
+			found.oid IS NULL AND named.former <> 0 AND NOT EXISTS (SELECT FROM pg_class WHERE oid = named.former),
+			named.former <> 0 AND EXISTS (SELECT FROM pg_publication p WHERE pubname = $3::text AND found.relkind IN ('r', 'p') AND NOT ` + pgcatalog.Holds("p", "found.oid") + `)
 		FROM unnest($1::text[], $2::oid[]) AS named (name, former) LEFT JOIN pg_class found ON found.oid = (` + pgcatalog.OIDOfNamed + `)`
 	var (
 		name string
 		t    FeatureTable
 	)
-	rows, _ := conn.Query(ctx, query, tables, former) // ForEachRow returns the error
-	_, err := pgx.ForEachRow(rows, []any{&name, &t.Absent, &t.OID, &t.Dropped}, func() error {
+	rows, _ := conn.Query(ctx, query, tables, former, publication) // ForEachRow returns the error
+	_, err := pgx.ForEachRow(rows, []any{&name, &t.Absent, &t.OID, &t.Dropped, &t.Unlisted}, func() error {
 		if _, isKnown := known[name]; isKnown || !t.Absent {
 			c.Features[name] = t
 		}

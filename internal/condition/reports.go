@@ -49,7 +49,7 @@ var reports = map[string]report{
 	health.ProblemMark:       {title: "An outbox is stopped, because the column of its mark was replaced", kind: RowsWait, hint: asShown, needsWhy: true},
 	health.ProblemExtra:      {title: "PostgreSQL has lost transactions whose events are published", hint: records.UndoneHint},
 	health.ProblemDropped:    {title: "An outbox was dropped, and is still configured", hint: asShown, needsWhy: true},
-	health.ProblemFeatures:   {title: "The feature table of an outbox is missing", hint: asShown, needsWhy: true},
+	health.ProblemFeatures:   {title: "The feature table of an outbox is missing, or not published", hint: asShown, needsWhy: true},
 	health.ProblemStale:      {title: "Events are not published as they were committed", kind: Stale, hint: records.StaleHint},
 	health.ProblemUntried:    {title: "NATS may refuse the first event of an outbox or a table", hint: natsuser.AllowOrTry, needsWhy: true},
 	health.ProblemRecord:     {title: "A record in NATS is damaged", hint: asShown, needsWhy: true},

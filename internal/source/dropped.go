@@ -31,7 +31,7 @@ func (s *Source) ReadCatalog(ctx context.Context, sql *pgx.Conn, known *slot.Cat
 			features = append(features, o.Features.Table)
 		}
 	}
-	if err := now.ReadFeatures(ctx, sql, known, features); err != nil {
+	if err := now.ReadFeatures(ctx, sql, known, features, s.Slot.Features); err != nil {
 		return nil, err
 	}
 

@@ -36,15 +36,17 @@ func (s *Source) addFeatureTable(t *lookup.Table) *features.Table {
 }
 
 // EnsureFeatures checks that the features' publication includes the tables, or creates it. It need not include those that were
-// dropped or renamed since known, which may be nil. Only their outboxes lack them.
+// dropped, renamed or replaced since known, which may be nil. That concerns only their outboxes, and a stop would bring no change back.
 func (s *Source) EnsureFeatures(ctx context.Context, sql *pgx.Conn, known *slot.Catalog, create bool) error {
 	if s.Slot.Features == "" {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, AnswerTimeout)
 	defer cancel()
-	isAbsent := func(now *slot.Catalog, table string) bool { return now.Features[table].Absent }
-	return s.checkRemaining(ctx, sql, known, s.Slot.FeatureTables, isAbsent, func(remaining []string) error {
+	hasLeft := func(now *slot.Catalog, table string) bool {
+		return now.Features[table].Absent || now.Features[table].Unlisted
+	}
+	return s.checkRemaining(ctx, sql, known, s.Slot.FeatureTables, hasLeft, func(remaining []string) error {
 		c := s.Slot
 		c.FeatureTables = remaining
 		_, err := slot.EnsureFeatures(ctx, sql, c, create)

@@ -3,6 +3,8 @@ package incidents_test
 import (
 	"fmt"
 	"net/http"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -264,6 +266,38 @@ func TestDroppedFeatureTableChangesNoPosition(t *testing.T) {
 }
 
 const createFeatures = "CREATE TABLE features (id bigint PRIMARY KEY, geom geometry, version bigint DEFAULT 1); GRANT SELECT ON features TO PUBLIC;"
+
+func TestReplacedFeatureTableStopsNoOutboxAndItsAdviceWorks(t *testing.T) {
+	t.Parallel()
+	const unlisted = "public.features of outbox public.feature_outbox is not in the features' publication"
+	d := newDeparture(t, env.Slot, fmt.Sprintf(featureEntry, "wal"))
+	bridge := d.Start(t)
+	testkit.Exec(t, d.URL, fmt.Sprintf(addFeature+announce, 1))
+	d.wantMessages(1)
+
+	testkit.Exec(t, d.URL, "DROP TABLE features CASCADE;"+createFeatures+fmt.Sprintf(addFeature+announce, 1)+eventInto("outbox"))
+	d.wantMessages(3)
+	d.wantReport(bridge, unlisted)
+	bridge.Kill(t)
+	bridge = d.Start(t)
+	testkit.Exec(t, d.URL, fmt.Sprintf(addFeature+announce, 2))
+	d.wantInBody(d.wantMessages(4)[3], `"geometry_status":"ok"`)
+	d.wantReport(bridge, unlisted)
+
+	script := filepath.Join(t.TempDir(), "setup.sql")
+	d.wantOutput("init --sql --role reloader --output "+script, 0)
+	sql, err := os.ReadFile(script)
+	if err != nil {
+		t.Fatal(err)
+	}
+	testkit.Exec(t, d.URL, string(sql))
+	testkit.Exec(t, d.URL, "UPDATE features SET geom = 'SRID=4326;POINT(50 50)' WHERE id = 2;"+fmt.Sprintf(announce, 2))
+	d.wantInBody(d.wantMessages(6)[4], `"action":"left"`)
+	testkit.Eventually(t, time.Minute, func() bool {
+		_, report := bridge.Get(t, "/readyz")
+		return !strings.Contains(report, unlisted)
+	}, "the report has ended")
+}
 
 func TestReloadedFeaturesAreNotCalledMissing(t *testing.T) {
 	for _, mode := range []env.Mode{env.Slot, env.Mark} {

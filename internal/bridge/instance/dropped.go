@@ -33,7 +33,7 @@ func (r *Resources) stepAfterDrop(passed bool) string {
 	return step
 }
 
-// ShowAbsentFeatures reports the outboxes whose table of features a catalog lacks, and ends that report for the others.
+// ShowAbsentFeatures reports the outboxes whose table of features is gone or no longer published, and ends that report for the others.
 func (r *Resources) ShowAbsentFeatures(c *slot.Catalog) {
 	dropped := c.Dropped()
 	for _, o := range r.Source.Outboxes {
@@ -55,6 +55,9 @@ func describeAbsent(o *source.Outbox, t slot.FeatureTable) string {
 		return table + " was dropped, so events are parked; restore the table, or discard them, remove the outbox from outboxes and restart the bridge"
 	case t.Absent:
 		return table + " does not exist, so events are parked; give it its name back, or correct feature.table and restart the bridge"
+	case t.Unlisted && o.FeatureTable != nil:
+		return table + " is not in the features' publication, so geometries are looked up, and a move without a previous place " +
+			"sends no message to its old area; run the SQL of tidegate init --sql"
 	}
 	return ""
 }

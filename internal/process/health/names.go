@@ -30,7 +30,7 @@ const (
 	ProblemLock       = "lock"
 	ProblemOutbox     = "outbox"   // a polled outbox is stopped by an error, while the others are published
 	ProblemDropped    = "dropped"  // an outbox that a slot has published was dropped
-	ProblemFeatures   = "features" // the table of an outbox's features was dropped or, with a slot, renamed
+	ProblemFeatures   = "features" // the table of an outbox's features was dropped or, with a slot, renamed or replaced
 	ProblemForeign    = "foreign"
 	ProblemMark       = "mark"    // the mark of a polled outbox is a new column, without the marks or the privilege of the former one
 	ProblemExtra      = "extra"   // a failover or a restore has undone rows of a polled outbox whose events are published
