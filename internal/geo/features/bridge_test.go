@@ -190,6 +190,9 @@ func TestSlotOlderThanTheFeaturesPublicationCanBeRead(t *testing.T) {
 	}
 	testkit.Exec(t, s.url, exitcode.Hint(err))
 	b := s.run(t)
+	if got := s.eventsByFeature(t)["old"]; got != " v1 at 1" {
+		t.Errorf("old%s", got)
+	}
 	testkit.Exec(t, s.url, "SELECT edit('old', 2, at(2)), emit('old', 2); SELECT edit('old', 3, at(3))")
 	if got := s.eventsByFeature(t)["old"]; got != " v1 at 1 v2 at 2" {
 		t.Errorf("old%s", got)
