@@ -2,6 +2,7 @@ package maintain
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -159,8 +160,24 @@ func (m *Maintainer) drop(ctx context.Context, t *outbox, names []string, p *pro
 		return err
 	}
 
-	var dropped []string
-	err := m.inOwnerTx(ctx, t, func(tx pgx.Tx) error {
+	began := time.Now()
+	dropped, err := m.dropUnderLock(ctx, t, names)
+	for errors.Is(err, errBehind) && time.Since(began) < m.Timeout {
+		if _, err = m.prove(ctx, nil); err != nil { // the bridge catches up while nothing is locked
+			break
+		}
+		dropped, err = m.dropUnderLock(ctx, t, names)
+	}
+	if err != nil {
+		return fmt.Errorf("drop partitions %s to %s: %w", names[0], names[len(names)-1], err)
+	}
+	t.Dropped = append(t.Dropped, dropped...)
+	return nil
+}
+
+// dropUnderLock is one attempt of drop. It returns the partitions that it has dropped.
+func (m *Maintainer) dropUnderLock(ctx context.Context, t *outbox, names []string) (dropped []string, err error) {
+	err = m.inOwnerTx(ctx, t, func(tx pgx.Tx) error {
 		// Once the lock is granted, every transaction that has written to the partitions has ended, and no other can. So a proof that is
 		// made now is one for all of their rows.
 		if _, err := tx.Exec(ctx, "LOCK TABLE ONLY "+strings.Join(names, ", ONLY ")+" IN SHARE ROW EXCLUSIVE MODE"); err != nil {
@@ -185,11 +202,7 @@ func (m *Maintainer) drop(ctx context.Context, t *outbox, names []string, p *pro
 		}
 		return nil
 	})
-	if err != nil {
-		return fmt.Errorf("drop partitions %s to %s: %w", names[0], names[len(names)-1], err)
-	}
-	t.Dropped = append(t.Dropped, dropped...)
-	return nil
+	return dropped, err
 }
 
 // allPublished returns the partitions whose rows may all be deleted, and counts the rows that keep the others.

@@ -141,6 +141,9 @@ func (m *Maintainer) inspectSlot(ctx context.Context) (*slot.Server, error) {
 	return srv, err
 }
 
+// errBehind means that the slot was not confirmed far enough in time.
+var errBehind = errors.New("confirmed only")
+
 // confirmedEvery is how often the slot is read while its confirmed LSN is awaited.
 const confirmedEvery = 100 * time.Millisecond
 
@@ -161,7 +164,8 @@ func (m *Maintainer) awaitConfirmed(ctx context.Context, upto decoder.LSN) (*slo
 			}
 			return nil, &exitcode.Error{
 				Code: exitcode.Found, Hint: hint,
-				Err: fmt.Errorf("wait for slot %s: confirmed only up to %s after %v, but rows up to %s are to be proven published", m.Source.Slot.Slot, srv.Slot.Confirmed, m.Timeout, upto),
+				Err: fmt.Errorf("wait for slot %s: %w up to %s after %v, but rows up to %s are to be proven published",
+					m.Source.Slot.Slot, errBehind, srv.Slot.Confirmed, m.Timeout, upto),
 			}
 		}
 		if !asked && srv.Slot.ActivePID != 0 { // an idle bridge confirms at once when there is a new transaction
