@@ -11,6 +11,7 @@ package decoder
 
 import (
 	"fmt"
+	"slices"
 	"time"
 )
 
@@ -150,6 +151,23 @@ const (
 
 // Tuple is a row. It has one value for each column of its Relation, in the same order.
 type Tuple []Value
+
+// Clone copies the row, and all of its values into one allocation.
+func (row Tuple) Clone() Tuple {
+	size := 0
+	for _, v := range row {
+		size += len(v.Data)
+	}
+	row = slices.Clone(row)
+	all := make([]byte, 0, size)
+	for i, v := range row {
+		if v.Data != nil {
+			all = append(all, v.Data...)
+			row[i].Data = slices.Clip(all[len(all)-len(v.Data):])
+		}
+	}
+	return row
+}
 
 // ValueKind is how a column's value was sent.
 type ValueKind byte

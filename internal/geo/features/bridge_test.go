@@ -66,7 +66,10 @@ func newFeatureEnv(t *testing.T, tables, outboxes string) *featureEnv {
 	testkit.Exec(t, s.url, tables)
 	s.js = s.nats.JetStream(t)
 	name := testkit.Value[string](t, s.url, "SELECT current_database()::text")
+	restore := testkit.Value[string](t, s.url, `SELECT coalesce(string_agg(format('ALTER TABLE %s REPLICA IDENTITY DEFAULT', oid::regclass), ';'), '')
+		FROM pg_class WHERE relnamespace = 'public'::regnamespace AND relkind IN ('r', 'p') AND relreplident = 'd' AND relname <> 'spatial_ref_sys'`)
 	s.cfg = inprocess.LeastPrivilegeConfig(t, pg, s.url, s.nats, strings.Replace(featureEnvConfig, "SLOT", name, 1)+outboxes)
+	testkit.Exec(t, s.url, restore) // the script has set FULL
 	return s
 }
 

@@ -74,6 +74,8 @@ func TestEventHasThePreviousPlaceOfItsFeature(t *testing.T) {
 		{"version changed later", "UPDATE features SET geom = at(2) WHERE id = F; UPDATE features SET version = 2 WHERE id = F; SELECT emit(F, 2)", "left 1>2 moved 1>2"},
 		{"moved twice, one event", "SELECT edit(F, 2, at(2)); SELECT edit(F, 3, at(3)), emit(F, 3)", "left 1>3 moved 1>3"},
 		{"twice", "SELECT edit(F, 2, at(2)), emit(F, 2); SELECT edit(F, 3, at(3)), emit(F, 3)", "left 1>2 moved 1>2 left 2>3 moved 2>3"},
+		{"one version twice", "SELECT edit(F, 2, at(2)), emit(F, 2); SELECT edit(F, 2, at(3)), emit(F, 2)", "left 1>2 moved 1>2 left 2>3 moved 2>3"},
+		{"event completed later", "SELECT emit(F, 0), edit(F, 2, at(2)); UPDATE feature_outbox SET feature_version = 2 WHERE feature_id = F", "left 1>2 moved 1>2"},
 		{"savepoint", "SAVEPOINT s; SELECT edit(F, 2, at(66)), emit(F, 2); ROLLBACK TO s; SELECT edit(F, 2, at(2)), emit(F, 2)", "left 1>2 moved 1>2"},
 		{"another partition", "UPDATE features SET region = 2, version = 2, geom = at(2) WHERE id = F; SELECT emit(F, 2)", "left 1>2 moved 1>2"},
 		{"only the version", "UPDATE features SET version = 2 WHERE id = F; SELECT emit(F, 2)", "moved ->1"},
@@ -103,6 +105,22 @@ func TestEventHasThePreviousPlaceOfItsFeature(t *testing.T) {
 	}
 	if err := b.End(t); err != nil {
 		t.Fatal(err)
+	}
+}
+
+// The transaction changes far more than the bridge keeps, but each event follows its change soon enough.
+func TestEachMoveOfALargeTransactionLeavesItsOldArea(t *testing.T) {
+	t.Parallel()
+	const moves = 100
+	s := newFeatureEnv(t, featuresWithOldRows, tiledOutbox+"\npublish: {max_in_flight_bytes: 16MiB}")
+	testkit.Exec(t, s.url, fmt.Sprintf("INSERT INTO features SELECT n, 1, 1, large(1) FROM generate_series(1, %d) n", moves))
+	s.run(t)
+	testkit.Exec(t, s.url, "SELECT edit(id, 2, large(2)), emit(id, 2) FROM features")
+	testkit.Eventually(t, time.Minute, func() bool { return len(s.messagesByFeature(t, moves)) == moves }, "each feature has a message")
+	for feature, messages := range s.messagesByFeature(t, moves) {
+		if first := messages[0]; first.Action != "left" || first.Previous.centre() != "1" {
+			t.Fatalf("feature %s begins with %s from %s", feature, first.Action, first.Previous.centre())
+		}
 	}
 }
 

@@ -112,7 +112,7 @@ func (q *ChunkQuery) query(ctx context.Context, conn *pgx.Conn, scan string, lim
 		if size > q.Bytes {
 			return nil
 		}
-		r := scanned{values: clone(row[2:]), wanted: outboxsql.IsTrue(row[0])}
+		r := scanned{values: row[2:].Clone(), wanted: outboxsql.IsTrue(row[0])}
 		r.omitted = r.wanted && row[1].Data != nil
 		if r.omitted {
 			r.size, err = strconv.Atoi(string(row[1].Data))
@@ -134,23 +134,6 @@ func (q *ChunkQuery) keyBytes(row decoder.Tuple) (n int) {
 		n += len(row[i].Data)
 	}
 	return n
-}
-
-// clone copies a row, and all of its values into one allocation.
-func clone(row decoder.Tuple) decoder.Tuple {
-	size := 0
-	for _, v := range row {
-		size += len(v.Data)
-	}
-	row = slices.Clone(row)
-	all := make([]byte, 0, size)
-	for i, v := range row {
-		if v.Data != nil {
-			all = append(all, v.Data...)
-			row[i].Data = slices.Clip(all[len(all)-len(v.Data):])
-		}
-	}
-	return row
 }
 
 // sql returns the statement for the rows of scan, a FROM list that defines t and wanted.yes. Its columns are:

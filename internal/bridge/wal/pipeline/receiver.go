@@ -286,11 +286,8 @@ func (r *receiver) Full() bool {
 
 // featureChanged processes a change in a features table whose geometries are taken from the WAL.
 func (r *receiver) featureChanged(b *tableBinding, m *decoder.Message) {
-	r.window.Count(merge.Size(m.Old) + merge.Size(m.New)) // so that rows leave the window before their geometries are dropped
 	features.FillUnchanged(m)
-	for _, p := range b.features {
-		r.pending = r.geometry.Change(r.pending, p, m)
-	}
+	r.followInOrder(b, m)
 	b.direct.Add(b.features[0], m)
 }
 

@@ -19,8 +19,16 @@ import (
 type insertion struct {
 	binding *tableBinding
 	at      event.Position
-	// behind holds the changes of published tables up to the next outbox row. Rows are passed on in the order of their positions.
-	behind []*inflight.Row
+	// behind holds the changes of other tables up to the next outbox row. All are passed on in the order of the WAL, on which the positions
+	// and the geometries of events depend.
+	behind []follower
+}
+
+// follower is the row of a published table, or else the change of a feature.
+type follower struct {
+	row      *inflight.Row
+	features *tableBinding
+	change   *decoder.Message
 }
 
 // update merges an update of an outbox into the row, if the open transaction has inserted that. tooLarge is as in merge.Window.Update.
@@ -31,17 +39,40 @@ func (r *receiver) update(b *tableBinding, m *decoder.Message, tooLarge error) {
 // addInOrder is add for a row that does not wait in the window itself.
 func (r *receiver) addInOrder(row *inflight.Row) {
 	if last := r.window.Last(); last != nil {
-		last.Tag.behind = append(last.Tag.behind, row)
+		last.Tag.behind = append(last.Tag.behind, follower{row: row})
 		return
 	}
 	r.add(row)
 }
 
-// release passes on an outbox row that leaves the window, and the rows behind it.
+// followInOrder is follow, once the outbox rows before the change have left the window.
+func (r *receiver) followInOrder(b *tableBinding, m *decoder.Message) {
+	r.window.Count(merge.Size(m.Old) + merge.Size(m.New))
+	last := r.window.Last()
+	if last == nil {
+		r.follow(b, m)
+		return
+	}
+	kept := &decoder.Message{Kind: m.Kind, OldKind: m.OldKind, Old: m.Old.Clone(), New: m.New.Clone()}
+	last.Tag.behind = append(last.Tag.behind, follower{features: b, change: kept})
+}
+
+// follow gives the change of a feature to the events of its transaction.
+func (r *receiver) follow(b *tableBinding, m *decoder.Message) {
+	for _, columns := range b.features {
+		r.pending = r.geometry.Change(r.pending, columns, m)
+	}
+}
+
+// release passes on an outbox row that leaves the window, and the changes behind it.
 func (r *receiver) release(held *merge.Row[insertion]) {
 	r.addEvent(held.Tag.binding, held.Tag.at, held.Values, held.TooLarge)
-	for _, row := range held.Tag.behind {
-		r.add(row)
+	for _, f := range held.Tag.behind {
+		if f.row != nil {
+			r.add(f.row)
+		} else {
+			r.follow(f.features, f.change)
+		}
 	}
 }
 
