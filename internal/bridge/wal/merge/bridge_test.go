@@ -242,6 +242,15 @@ func TestMarksAndLaterScrubsChangeAndLogNothing(t *testing.T) {
 	}
 }
 
+func TestAnEmptyPayloadReplacesNULL(t *testing.T) {
+	t.Parallel()
+	s := start(t, "", "")
+	s.exec(insert(1, 1, "NULL") + update(1, "payload = '{}'"))
+	if got := fmt.Sprint(s.stored()); got != "map[1:outbox.Made.1 {}]" {
+		t.Error(got)
+	}
+}
+
 func TestAnOversizedUpdateParksItsRow(t *testing.T) {
 	t.Parallel()
 	s := start(t, "", "publish: {max_row: 64KiB}\n")

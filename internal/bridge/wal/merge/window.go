@@ -124,7 +124,7 @@ func (w *Window[T]) apply(r *Row[T], t *Table, values decoder.Tuple, tooLarge er
 		if tooLarge != nil || !t.keepsValue(values, i, scrubs) {
 			continue
 		}
-		if last := r.table.index(c.Name); last >= 0 {
+		if last := r.table.index(c.Name); last >= 0 && r.Values[last].Kind != decoder.ValueNull {
 			w.merged[i] = r.Values[last]
 		}
 	}
