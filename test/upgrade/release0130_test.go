@@ -4,6 +4,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/tidegate-cdc/tidegate/internal/testkit"
 )
@@ -27,6 +28,10 @@ const staleConfig = "slot: {verify_interval: 1s}\n" + fixtureConfig
 func TestStaleRowOfRelease0130StaysReported(t *testing.T) {
 	t.Parallel()
 	s := restoreVerified(t, "stale")
+	var verified struct{ Stale map[string]any }
+	s.read(verifiedRecord, &verified)
+	verified.Stale["found_at"] = time.Now() // the report lasts for an hour
+	s.setField(verifiedRecord, "stale", verified.Stale)
 	s.configure("wal", s.url, staleConfig)
 	bridge := s.start(testkit.Binary(t), "run")
 	bridge.WaitLog(t, timeout, `"msg":"streaming"`)

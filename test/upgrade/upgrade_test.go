@@ -47,6 +47,28 @@ func TestUpgradeFromFormat2Or3LosesNothing(t *testing.T) {
 	})
 }
 
+// A bridge takes a change of its publication for drift, and another replica identity changes what the application writes to the WAL.
+func TestTodaysScriptLeavesARunningSourceAsItIs(t *testing.T) {
+	t.Parallel()
+	const state = `SELECT concat(ARRAY(SELECT xmin FROM pg_publication ORDER BY oid),
+		ARRAY(SELECT relreplident FROM pg_class WHERE relname IN ('outbox', 'serial_outbox', 'feature_outbox', 'features') ORDER BY oid))`
+	s := install(t, onlyLast(t)[0], "wal")
+	bridge, end := s.run(s.old), s.write(announceMove)
+	before := testkit.Value[string](t, s.url, state)
+	s.grant(s.today)
+	s.awaitProgress()
+	env.Stop(t, bridge)
+
+	s.run(s.today)
+	s.grant(s.today)
+	s.awaitProgress()
+	end()
+	s.finish()
+	if after := testkit.Value[string](t, s.url, state); after != before {
+		t.Errorf("publications and identities were %s, and are %s", before, after)
+	}
+}
+
 // The programs swap roles: today's writes all state, and the release continues with it.
 func TestGoingBackToTheLastReleaseLosesNothing(t *testing.T) {
 	t.Parallel()
