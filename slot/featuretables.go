@@ -19,11 +19,11 @@ type FeatureTable struct {
 	// Absent means that nothing has its name, and Dropped that its OID is gone too.
 	Absent  bool `json:"-"`
 	Dropped bool `json:"-"`
-	// Unlisted means that its name is known from before, and that the features' publication exists without it, as after a reload.
+	// Unlisted means that its name is known from before, and that the features' publication exists without it, as after a reload, or as a view.
 	Unlisted bool `json:"-"`
 }
 
-// ReadFeatures sets c.Features for the named tables, without Uncounted. It leaves out those that neither exist, nor are known to
+// ReadFeatures sets c.FeaturesVersion, and c.Features for the named tables, without Uncounted. It leaves out those that neither exist, nor are known to
 // an earlier catalog, which may be nil. publication is Config.Features.
 func (c *Catalog) ReadFeatures(ctx context.Context, conn *pgx.Conn, before *Catalog, tables []string, publication string) error {
 	c.Features = map[string]FeatureTable{}
@@ -42,15 +42,17 @@ func (c *Catalog) ReadFeatures(ctx context.Context, conn *pgx.Conn, before *Cata
 	query := `SELECT named.name, found.oid IS NULL,
 			CASE WHEN found.oid IS NULL THEN named.former WHEN found.relkind IN ('r', 'p') THEN found.oid ELSE 0::oid END,
 			found.oid IS NULL AND named.former <> 0 AND NOT EXISTS (SELECT FROM pg_class WHERE oid = named.former),
-			named.former <> 0 AND EXISTS (SELECT FROM pg_publication p WHERE pubname = $3::text AND found.relkind IN ('r', 'p') AND NOT ` + pgcatalog.Holds("p", "found.oid") + `)
+			found.oid IS NOT NULL AND EXISTS (SELECT FROM pg_publication p WHERE pubname = $3::text AND NOT ` + pgcatalog.Holds("p", "found.oid") + `),
+			coalesce((` + publicationVersion("$3::text") + `), '')
 		FROM unnest($1::text[], $2::oid[]) AS named (name, former) LEFT JOIN pg_class found ON found.oid = (` + pgcatalog.OIDOfNamed + `)`
 	var (
 		name string
 		t    FeatureTable
 	)
 	rows, _ := conn.Query(ctx, query, tables, former, publication) // ForEachRow returns the error
-	_, err := pgx.ForEachRow(rows, []any{&name, &t.Absent, &t.OID, &t.Dropped, &t.Unlisted}, func() error {
+	_, err := pgx.ForEachRow(rows, []any{&name, &t.Absent, &t.OID, &t.Dropped, &t.Unlisted, &c.FeaturesVersion}, func() error {
 		if _, isKnown := known[name]; isKnown || !t.Absent {
+			t.Unlisted = t.Unlisted && isKnown
 			c.Features[name] = t
 		}
 		return nil
@@ -59,4 +61,13 @@ func (c *Catalog) ReadFeatures(ctx context.Context, conn *pgx.Conn, before *Cata
 		return named("look for the tables of features", classify(err, Config{Publication: c.name}))
 	}
 	return nil
+}
+
+// publicationVersion returns the query for a digest of the catalog rows of a publication, and of its tables with their keys and columns.
+func publicationVersion(name string) string {
+	return `SELECT concat(p.xmin, '/', (SELECT sum(hashtextextended(concat(c.oid, '/', c.xmin,
+				ARRAY(SELECT xmin FROM pg_publication_rel WHERE prrelid = c.oid), ARRAY(SELECT xmin FROM pg_index WHERE indrelid = c.oid),
+				ARRAY(SELECT xmin FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0)), 0))
+			FROM (` + pgcatalog.Held("p") + `) held JOIN pg_class c ON c.oid = held.id))
+		FROM pg_publication p WHERE pubname = ` + name
 }

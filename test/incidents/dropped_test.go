@@ -297,6 +297,13 @@ func TestReplacedFeatureTableStopsNoOutboxAndItsAdviceWorks(t *testing.T) {
 		_, report := bridge.Get(t, "/readyz")
 		return !strings.Contains(report, unlisted)
 	}, "the report has ended")
+
+	testkit.Exec(t, d.URL, "ALTER TABLE features RENAME TO places; CREATE VIEW features AS TABLE places; GRANT SELECT ON features TO PUBLIC")
+	d.wantReport(bridge, "is no table any more")
+	bridge.Kill(t)
+	d.Start(t)
+	testkit.Exec(t, d.URL, fmt.Sprintf(announce, 2))
+	d.wantInBody(d.wantMessages(7)[6], `"geometry_status":"ok"`)
 }
 
 func TestReloadedFeaturesAreNotCalledMissing(t *testing.T) {

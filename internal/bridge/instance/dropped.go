@@ -49,15 +49,18 @@ func (r *Resources) ShowAbsentFeatures(c *slot.Catalog) {
 }
 
 func describeAbsent(o *source.Outbox, t slot.FeatureTable) string {
+	const lookedUp = ", so geometries are looked up, and a move without a previous place sends no message to its old area; "
 	table := "feature table " + o.Features.Table + " of outbox " + o.Table.Name
 	switch {
 	case t.Dropped:
 		return table + " was dropped, so events are parked; restore the table, or discard them, remove the outbox from outboxes and restart the bridge"
 	case t.Absent:
 		return table + " does not exist, so events are parked; give it its name back, or correct feature.table and restart the bridge"
-	case t.Unlisted && o.FeatureTable != nil:
-		return table + " is not in the features' publication, so geometries are looked up, and a move without a previous place " +
-			"sends no message to its old area; run the SQL of tidegate init --sql"
+	case !t.Unlisted || o.FeatureTable == nil:
+	case t.OID == 0:
+		return table + " is no table any more" + lookedUp + "name the table itself in feature.table, or set geometry: lookup, and restart the bridge"
+	default:
+		return table + " is not in the features' publication" + lookedUp + "run the SQL of tidegate init --sql"
 	}
 	return ""
 }

@@ -10,6 +10,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"sync/atomic"
 	"time"
 
@@ -60,6 +61,8 @@ type Monitor struct {
 	warned map[[2]string]bool
 	// columnsRead is the catalog for which warnUnsent has last read the columns.
 	columnsRead *slot.Catalog
+	// featuresChecked is the last catalog with which checkFeatures has passed.
+	featuresChecked *slot.Catalog
 
 	verified atomic.Pointer[Catalog]
 	standbys atomic.Pointer[standbys]
@@ -306,9 +309,16 @@ func (m *Monitor) Watch(ctx context.Context, due func() (bool, error), report fu
 	}
 }
 
-// checkFeatures checks the features' publication. A change there leaves no event out, so there is nothing to accept.
+// checkFeatures checks the features' publication, if the catalog has changed. A change there leaves no event out, so there is nothing to accept.
 func (m *Monitor) checkFeatures(ctx context.Context, sql *pgx.Conn) error {
+	was, now := m.featuresChecked, m.last
+	if was != nil && was.FeaturesVersion == now.FeaturesVersion && maps.Equal(was.Features, now.Features) {
+		return nil
+	}
 	err := m.source.EnsureFeatures(ctx, sql, m.known(), false)
+	if err == nil {
+		m.featuresChecked = now
+	}
 	var (
 		drifted *slot.DriftError
 		refused *slot.RefusedError
