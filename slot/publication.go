@@ -82,19 +82,19 @@ func CreatePublicationSQL(name string, tables []string, keyed bool) string {
 }
 
 // KeyedSQL returns the condition that there are tables, and that each has a primary key as its replica identity. New partitions then get one
-// too. A generated column does not count, because PostgreSQL 18 would not publish it. tables is an SQL expression: a text[] of quoted names.
+// too. A generated column does not count, because PostgreSQL 18 would not publish it. tables is an SQL expression: an array of OIDs.
 func KeyedSQL(tables string) string {
 	return `coalesce((SELECT bool_and(EXISTS (SELECT FROM pg_index i JOIN pg_class c ON c.oid = indrelid
         WHERE indrelid = t.id AND indisprimary AND indimmediate AND indisvalid AND relreplident = 'd'
           AND NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = t.id AND attnum = ANY (indkey) AND attgenerated <> '')))
-      FROM unnest(` + tables + `) AS name, LATERAL (` + pgcatalog.Parts("to_regclass(name)") + `) t), false)`
+      FROM unnest(` + tables + `) AS root, LATERAL (` + pgcatalog.Parts("root") + `) t), false)`
 }
 
 // BreaksUpdatesSQL returns the condition that the application's updates of a table, or of a new partition, would fail once a publication
 // of inserts and updates has it. The arguments are SQL expressions: a text, and a regclass.
 func BreaksUpdatesSQL(publication, table string) string {
 	return `(EXISTS (SELECT FROM pg_publication WHERE pubname = ` + publication + ` AND pubupdate AND NOT pubdelete)
-        AND NOT ` + KeyedSQL("ARRAY["+table+"::text]") + `
+        AND NOT ` + KeyedSQL("ARRAY["+table+"]") + `
         AND EXISTS (SELECT FROM pg_class WHERE oid = ` + table + `
           AND (relkind = 'p' OR relhassubclass OR relreplident NOT IN ('f', 'i') OR ` + hasGenerated(table) + `)))`
 }
@@ -112,7 +112,7 @@ func hasGenerated(table string) string {
 
 // AreKeyed evaluates KeyedSQL.
 func AreKeyed(ctx context.Context, conn *pgx.Conn, tables []string) (keyed bool, err error) {
-	err = conn.QueryRow(ctx, "SELECT "+KeyedSQL("$1::text[]"), quoteTables(tables)).Scan(&keyed)
+	err = conn.QueryRow(ctx, "SELECT "+KeyedSQL("ARRAY("+pgcatalog.OIDsOf("$1::text[]")+")"), tables).Scan(&keyed)
 	return keyed, err
 }
 

@@ -188,7 +188,7 @@ func (s *script) publication() {
 		"transaction has committed. PostgreSQL refuses SET UNLOGGED for a table in a publication.")
 	p := s.ofOutboxes
 	p.create = fmt.Sprintf("IF %s THEN\n      %s;\n    ELSE\n      %s;\n    END IF",
-		slot.KeyedSQL("ARRAY["+each(p.tables, tableLiteral)+"]::text[]"), slot.CreatePublicationSQL(p.name, p.tables, true), p.create)
+		slot.KeyedSQL("ARRAY["+each(p.tables, tableLiteral)+"]::regclass[]"), slot.CreatePublicationSQL(p.name, p.tables, true), p.create)
 	s.publish(p, "")
 }
 

@@ -10,6 +10,11 @@ package pgcatalog
 const OIDOfNamed = `SELECT c.oid FROM pg_class c WHERE c.relname = substr(named.name, strpos(named.name, '.') + 1)::name
 	AND c.relnamespace = (SELECT oid FROM pg_namespace WHERE nspname = split_part(named.name, '.', 1)::name)`
 
+// OIDsOf returns a query for the OIDs of some tables, with NULL for one that does not exist. names is a text[] of the form schema.table.
+func OIDsOf(names string) string {
+	return `SELECT (` + OIDOfNamed + `) FROM unnest(` + names + `) AS named (name)`
+}
+
 // Parts returns a query for the OIDs of a table and its partitions.
 func Parts(oid string) string {
 	return `WITH RECURSIVE part(id) AS (SELECT ` + oid + `::oid UNION SELECT inhrelid FROM pg_inherits JOIN part ON inhparent = id) SELECT id FROM part`
@@ -92,4 +97,10 @@ func Disagrees(publication, oid, generated string) string {
 func FeaturesGenerated(outboxes, oids string) string {
 	return `CASE WHEN current_setting('server_version_num')::int >= 180000 THEN coalesce((SELECT ` + Generated("o") + ` FROM pg_publication o, (` + oids + `) f(id)
       WHERE o.pubname = ` + outboxes + ` AND ` + Holds("o", "f.id") + ` LIMIT 1), 's') END`
+}
+
+// FeaturesNotFull is NotFull for a table that is about to join a publication of features. outboxes and oids are as in FeaturesGenerated.
+func FeaturesNotFull(oid, outboxes, oids string) string {
+	return `coalesce(` + NotFull(oid) + `, (SELECT format('generated column %I', attname) FROM pg_attribute
+      WHERE attrelid = ` + oid + ` AND attgenerated = 's' AND (` + FeaturesGenerated(outboxes, oids) + `) = 'n' LIMIT 1))`
 }
