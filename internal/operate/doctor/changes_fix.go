@@ -36,7 +36,7 @@ func (f *Facts) unprepared(ctx context.Context, o *source.Outbox, seen string) F
 	case in.Absent:
 		fix = f.addTable(p, in)
 	case p.Unfit:
-		fix = setIdentities(p)
+		fix = setIdentities(p.Identities)
 	}
 	return found(Fail, seen, append(fix, granting(p.Grants)...)...)
 }
@@ -58,15 +58,15 @@ func (f *Facts) addTable(p *catalog.Preparation, in catalog.Membership) (fix []S
 	}
 
 	if !p.Unidentified {
-		return slices.Concat(fix, setIdentities(p), statements(add))
+		return slices.Concat(fix, setIdentities(p.Identities), statements(add))
 	}
 	// psql goes on after an error. If the lock is not granted, the table must stay out of the publication.
 	return append(fix, step(SQL, "BEGIN; SET LOCAL lock_timeout = '2s'; %s; %s; COMMIT", strings.Join(p.Identities, "; "), add))
 }
 
-func setIdentities(p *catalog.Preparation) []Step {
-	if len(p.Identities) == 0 {
+func setIdentities(identities []string) []Step {
+	if len(identities) == 0 {
 		return nil
 	}
-	return statements("SET lock_timeout = '2s'; " + strings.Join(p.Identities, "; "))
+	return statements("SET lock_timeout = '2s'; " + strings.Join(identities, "; "))
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/tidegate-cdc/tidegate/internal/pg/pgcatalog"
 	"github.com/tidegate-cdc/tidegate/internal/pg/pgquote"
 	"github.com/tidegate-cdc/tidegate/internal/pg/sqlcaution"
 	"github.com/tidegate-cdc/tidegate/slot"
@@ -47,7 +48,22 @@ func (f *Facts) following(ctx context.Context) []Finding {
 	if absent && runMayCreate {
 		return one(ok("publication %s does not exist yet: tidegate run creates it, before the slot", name))
 	}
-	return one(found(Fail, fmt.Sprintf("publication %s: %s", name, drift.Seen), f.driftFix("slot.features_publication", drift)...))
+	fix := append(f.identifyFeatures(ctx), f.driftFix("slot.features_publication", drift)...)
+	return one(found(Fail, fmt.Sprintf("publication %s: %s", name, drift.Seen), fix...))
+}
+
+// identifyFeatures returns the steps that give REPLICA IDENTITY FULL to the tables that are yet to join the publication, as init --sql does.
+func (f *Facts) identifyFeatures(ctx context.Context) []Step {
+	query := `WITH features (wanted) AS (` + pgcatalog.OIDsOf("$1::text[]") + `)
+		SELECT ARRAY(SELECT format('ALTER TABLE %s REPLICA IDENTITY FULL', (pg_identify_object('pg_class'::regclass, c.oid, 0)).identity)
+			FROM features, LATERAL (` + pgcatalog.Parts("wanted") + `) t JOIN pg_class c ON c.oid = t.id
+			WHERE c.relkind IN ('r', 'p') AND c.relreplident <> 'f' AND ` + pgcatalog.FeaturesNotFull("wanted", "$2", "TABLE features") + ` IS NULL
+				AND NOT EXISTS (SELECT FROM pg_publication p WHERE pubname = $3 AND ` + pgcatalog.Holds("p", "wanted") + `)
+			ORDER BY wanted, c.oid <> wanted, c.oid)`
+	var identities []string
+	// After an error, the check of the previous place still advises the same.
+	_ = f.sql.QueryRow(ctx, query, f.slot.FeatureTables, f.slot.Publication, f.slot.Features).Scan(&identities)
+	return setIdentities(identities)
 }
 
 // followingFix returns the fix for a feature table whose changes cannot be followed. A missing replica identity can be

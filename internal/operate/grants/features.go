@@ -19,17 +19,16 @@ BEGIN
   SET LOCAL lock_timeout = '2s';
   FOREACH wanted IN ARRAY %[1]s LOOP
     CONTINUE WHEN EXISTS (SELECT FROM pg_publication p WHERE pubname = %[2]s AND %[3]s);
-    not_full := coalesce(%[4]s, (SELECT format('generated column %%I', attname) FROM pg_attribute
-      WHERE attrelid = wanted AND attgenerated = 's' AND (%[5]s) = 'n' LIMIT 1));
+    not_full := %[4]s;
     IF not_full IS NOT NULL THEN
       RAISE WARNING '%% keeps its replica identity: with FULL, UPDATE fails because of %%', wanted, not_full
         USING HINT = 'Let the application write previous_place with each move.';
       CONTINUE;
     END IF;
-    FOR part IN SELECT oid FROM pg_class WHERE oid IN (%[6]s) AND relreplident <> 'f' ORDER BY oid <> wanted LOOP
+    FOR part IN SELECT oid FROM pg_class WHERE oid IN (%[5]s) AND relreplident <> 'f' ORDER BY oid <> wanted LOOP
       EXECUTE format('ALTER TABLE %%s REPLICA IDENTITY FULL', part);
     END LOOP;
   END LOOP;
-END`, tables, pgquote.Literal(s.ofFeatures.name), pgcatalog.Holds("p", "wanted"), pgcatalog.NotFull("wanted"),
-		pgcatalog.FeaturesGenerated(pgquote.Literal(s.cfg.Slot.Publication), "SELECT unnest("+tables+")"), pgcatalog.Parts("wanted"))
+END`, tables, pgquote.Literal(s.ofFeatures.name), pgcatalog.Holds("p", "wanted"),
+		pgcatalog.FeaturesNotFull("wanted", pgquote.Literal(s.cfg.Slot.Publication), "SELECT unnest("+tables+")"), pgcatalog.Parts("wanted"))
 }
