@@ -37,6 +37,7 @@ func publishedWhenVisible(t *testing.T, geometry string) {
 	s := featureSystemOn(t, testkit.Postgres(t))
 	s.config = strings.Replace(s.config, "kind: feature", "kind: feature\n    geometry: "+geometry, 1)
 	s.grant(t, nil)
+	testkit.Exec(t, s.url, "ALTER TABLE features REPLICA IDENTITY DEFAULT") // so that a move is one message
 	p := s.launch(t, change{"TIDEGATE_HTTP_READY_GRACE": "100ms"})
 	p.WaitLog(t, 30*time.Second, `"msg":"streaming"`)
 	for i := range movedFeatures {

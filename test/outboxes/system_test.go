@@ -95,7 +95,6 @@ var sourceQuestion = regexp.MustCompile(`(?m)^  \w+: !choose\n(?:  # .*\n)*  #`)
 func (s *system) accept() {
 	s.Helper()
 	testkit.AddNoColumn(s, s.file)
-	s.edit("geometry: !choose", "", "#geometry: lookup", "geometry: lookup")
 	if err := os.WriteFile(s.file, []byte(sourceQuestion.ReplaceAllString(read(s.T, s.file), "  ")), 0o600); err != nil {
 		s.Fatal(err)
 	}
