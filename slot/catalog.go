@@ -29,7 +29,7 @@ type Catalog struct {
 	SynchronousNames string
 	// ColumnsVersion changes with the columns of the tables. Like the two fields above, it is neither compared nor part of the JSON.
 	ColumnsVersion string
-	// FeaturesVersion is the same for the features' publication and its tables. It is empty without that publication.
+	// FeaturesVersion changes with the features' publication and its tables, and is not stored either. It is empty without that publication.
 	FeaturesVersion string
 	// Features holds the tables of features by their names: see ReadFeatures. It is part of the JSON, but is not compared.
 	Features map[string]FeatureTable
