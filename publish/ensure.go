@@ -127,7 +127,8 @@ func (c *Conn) makeStream(ctx context.Context, s StreamConfig, subjects []string
 	config.AllowDirect = c.BehindLeaf() // see getMsg
 	wanted := natstier.Store{Name: s.Name, Replicas: s.Replicas, Size: s.MaxBytes}
 	err := c.createFitting(ctx, wanted, func(replicas int, at *jetstream.Placement, size int64) error {
-		config.Replicas, config.Placement, config.MaxBytes = replicas, at, size
+		config.Replicas, config.Placement = replicas, at
+		config.MaxBytes = size
 		_, err := c.js.CreateStream(ctx, config)
 		return err
 	})

@@ -85,7 +85,8 @@ func (c *Conn) createReplicated(ctx context.Context, s natstier.Store, create fu
 
 	why := errAccountTooSmall
 	if replicas > 1 {
-		if why = create(replicas, c.placement(replicas)); !mayTakeOneReplica(why) {
+		why = create(replicas, c.placement(replicas))
+		if !mayTakeOneReplica(why) {
 			return why
 		}
 	}

@@ -89,7 +89,8 @@ func (c *Conn) createBucket(ctx context.Context, bucket jetstream.KeyValueConfig
 	}
 	wanted := natstier.Store{Name: "KV_" + bucket.Bucket, Replicas: bucket.Replicas, Size: bucket.MaxBytes}
 	err := c.createFitting(ctx, wanted, func(replicas int, at *jetstream.Placement, size int64) error {
-		bucket.Replicas, bucket.Placement, bucket.MaxBytes = replicas, at, size
+		bucket.Replicas, bucket.Placement = replicas, at
+		bucket.MaxBytes = size
 		_, err := c.js.CreateKeyValue(ctx, bucket)
 		return err
 	})

@@ -107,7 +107,8 @@ func (l *loader) formerItem(prefix string, written map[string]value) FormerItem 
 		key, isOfList := strings.CutPrefix(path, withoutIndex(prefix))
 		raw := written[prefix+key].raw
 		hasFailed := func(other string) bool { return strings.HasPrefix(other+".", key+".") }
-		if !isOfList || raw == nil || slices.Contains([]string{"table", "kind", "stream"}, key) || slices.ContainsFunc(failed, hasFailed) {
+		isWritten := isOfList && raw != nil
+		if !isWritten || slices.Contains([]string{"table", "kind", "stream"}, key) || slices.ContainsFunc(failed, hasFailed) {
 			continue
 		}
 		if key != "subject" || !strings.HasPrefix(fmt.Sprint(raw), "{") {

@@ -12,7 +12,8 @@ import (
 // An error wraps ErrMalformed or reports a wrong SRID; Status is then unsupported. Encode never panics, and its allocations are
 // bounded by the length of ewkb, and by mostAdded.
 func Encode(f *Feature, ewkb []byte, o Options) error {
-	f.Status, f.JSON, f.Bent = StatusUnsupported, nil, false
+	f.Status, f.JSON = StatusUnsupported, nil
+	f.Bent = false
 	f.BBox, f.HasBBox = [4]float64{}, false
 	f.Lon, f.Lat, f.HasPoint = 0, 0, false
 

@@ -373,7 +373,8 @@ func (p *Preparer) lookUpBatch(ctx context.Context, batch []*lookup.Row) (int, e
 	p.metrics.LookupsByPrimary.Add(float64(p.Lookup.ByPrimary()))
 	for _, l := range batch {
 		// An entry that only carries a feature's previous geometry is not counted as a looked-up row.
-		if (!l.Given || l.Version != nil) && !IsRefusedLookup(l.Unreadable) && !LacksFeature(l.Unreadable) {
+		isRow := !l.Given || l.Version != nil
+		if isRow && !IsRefusedLookup(l.Unreadable) && !LacksFeature(l.Unreadable) {
 			p.metrics.LookupRows.WithLabelValues(string(l.Feature.Status)).Inc()
 		}
 	}

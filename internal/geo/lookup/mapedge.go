@@ -20,7 +20,8 @@ func atMapEdge(box [4]float64) bool {
 func (s *session) recheckPublished(ctx context.Context, rows []*Row) error {
 	for _, r := range rows {
 		f := r.Feature
-		misjudged := r.geography && f.HasValid && (f.Bent || !f.HasBBox || atMapEdge(f.BBox))
+		mayBeReshaped := f.Bent || !f.HasBBox || atMapEdge(f.BBox)
+		misjudged := r.geography && f.HasValid && mayBeReshaped
 		mayBeHarmed := f.Valid && atMapEdge(f.BBox)
 		switch {
 		case misjudged && f.JSON == nil:

@@ -70,7 +70,8 @@ func encode(r *Row, ewkb []byte) {
 	if encoded.JSON != nil {
 		r.json = append(buffers.Get(len(encoded.JSON)), encoded.JSON...)
 	}
-	f.Status, f.JSON, f.Bent = encoded.Status, r.json, encoded.Bent
+	f.Status, f.JSON = encoded.Status, r.json
+	f.Bent = encoded.Bent
 	f.BBox, f.HasBBox = encoded.BBox, encoded.HasBBox
 	f.Lon, f.Lat, f.HasPoint = encoded.Lon, encoded.Lat, encoded.HasPoint
 }

@@ -24,7 +24,7 @@ func unmapAbsent(g *guess) {
 
 	g.implied = map[string]any{}
 	for key, name := range names {
-		if c := g.t.column(name); c == nil || key == "headers" && !c.isJSON() {
+		if c := g.t.column(name); c == nil || (key == "headers" && !c.isJSON()) {
 			g.implied["columns."+key] = ""
 		}
 	}

@@ -39,7 +39,8 @@ func askAdditions(ctx context.Context, conn *pgx.Conn, g *guess) {
 	// A slot sends new rows in commit order, and a new column cannot order the existing ones.
 	order, _ := t.Order() // a table without any is NotPolled
 	isAsked := slices.ContainsFunc(g.forPolling, func(q config.Question) bool { return q.Key == "order_by" })
-	if order.Doubt() == "" || g.NotPolled != "" || g.Polled || isAsked {
+	mayBeNewlyPolled := g.NotPolled == "" && !g.Polled
+	if order.Doubt() == "" || !mayBeNewlyPolled || isAsked {
 		return
 	}
 	name := t.FreeName(outboxsql.Seq)

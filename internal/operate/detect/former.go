@@ -33,7 +33,7 @@ func fitting(item config.FormerItem, columns []string) (keys map[string]any, not
 	return keys, note
 }
 
-// Keep gives the outbox the keys that it has in the file that is overwritten. They replace guesses, and answer questions.
+// Keep copies the outbox's keys from the file that is overwritten. They replace guesses, and answer questions.
 // Call it on the result of For. sameKind means that the source kind stays.
 func Keep(f *Find, item config.FormerItem, sameKind bool) {
 	if item.Kind != f.Kind {
@@ -46,7 +46,8 @@ func Keep(f *Find, item config.FormerItem, sameKind bool) {
 
 	maps.DeleteFunc(keys, func(key string, _ any) bool {
 		lacksMark := isBelow(key, "published") && keys["published.column"] == nil
-		return lacksMark || !sameKind && slices.ContainsFunc(ofSourceKind, func(group string) bool { return isBelow(key, group) })
+		isOfOtherKind := !sameKind && slices.ContainsFunc(ofSourceKind, func(group string) bool { return isBelow(key, group) })
+		return lacksMark || isOfOtherKind
 	})
 	if column := keys["published.column"]; column != nil {
 		f.forget("published")

@@ -20,7 +20,8 @@ func findPreviousPlace(ctx context.Context, conn *pgx.Conn, g *guess, all []*rel
 	followed, mayFollow := readFollowing(ctx, conn, g.Feature)
 	hasColumn := g.t.column("previous_place") != nil || g.t.column("previous_routing_key") != nil
 	captured := slices.ContainsFunc(all, func(r *relation) bool { return r.Name == g.Feature.Table && r.capturedTo == g.Table })
-	isNewAndOwn := g.Own && g.Feature.Table == ownFeatures && !g.Streamed && !captured // capture triggers fill the column
+	isOwn := g.Own && g.Feature.Table == ownFeatures
+	isNewAndOwn := isOwn && !g.Streamed && !captured // capture triggers fill the column
 
 	switch {
 	case g.Streamed && followed, isNewAndOwn && mayFollow:

@@ -39,8 +39,8 @@ func (f *Facts) previousPlace(ctx context.Context, i int, o *source.Outbox, capt
 	features := f.tables[o.Features.Table]
 	canSay := ok("its events can say where a feature was")
 
-	oldRowInWAL := features != nil && features.identity == "f"
-	if canTakePlaceFromWAL(f.config, i, captured) && oldRowInWAL {
+	fromWAL := features != nil && canTakePlaceFromWAL(f.config, i, captured)
+	if fromWAL && features.identity == "f" {
 		return canSay
 	}
 
@@ -65,7 +65,7 @@ func (f *Facts) previousPlace(ctx context.Context, i int, o *source.Outbox, capt
 	case removals > 0 && placed == 0:
 		seen := fmt.Sprintf("no previous place is filled in for the features that were deleted last (%d checked), so no area has received their deletion", removals)
 		return found(Warn, seen, f.fixPlace(ctx, i, o, captured)...)
-	case canTakePlaceFromWAL(f.config, i, captured) && features != nil && features.exists && !writesPlaces(ctx, f.sql, t.outbox):
+	case fromWAL && features.exists && !writesPlaces(ctx, f.sql, t.outbox):
 		const seen = "neither the WAL nor a recent row says where a feature was, so one that moves or is deleted sends no message to its old area"
 		return found(Warn, seen, f.fixPlace(ctx, i, o, captured)...)
 	}

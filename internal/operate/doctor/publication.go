@@ -44,7 +44,8 @@ func checkPublication(ctx context.Context, f *Facts) []Finding {
 	})
 	all = append(f.withDriftRecovery(ctx, all), f.unneededChanges(ctx)...)
 	isSound := !slices.ContainsFunc(all, func(other Finding) bool { return other.Level != OK })
-	if keyed && !p.update && isSound && !p.all && !f.hasColumnList() {
+	mayHaveUpdates := keyed && !p.all && !f.hasColumnList()
+	if isSound && mayHaveUpdates && !p.update {
 		all = append(all, f.lacksUpdates())
 	}
 	return all

@@ -38,8 +38,8 @@ func (d *decision) next(denied bool) string {
 	}
 
 	needsIdentity := len(r.Tables) > 0 || slices.ContainsFunc(d.outboxes, detect.MayFollowFeatures)
-	needsGrants := denied || d.polls || d.options.Role != "" || needsIdentity
-	if needsGrants {
+	needsGrants := denied || d.polls || d.options.Role != ""
+	if needsGrants || needsIdentity {
 		return edits + d.grantsCommand(url)
 	}
 	return edits + doctor

@@ -53,14 +53,25 @@ func digestOf(v decoder.Value) uint32 {
 // update notes it if an update changes the event of a row that has left the window. With isPartial, a value that is missing may have changed.
 func (d *digests) update(t *Table, key uint64, values decoder.Tuple, isPartial bool) {
 	was, known := d.byKey[key]
-	if !known || !was.selected && !t.selects(values) || slices.ContainsFunc(d.stale, func(s Stale) bool { return s.Outbox == t.name }) {
+	if !known {
 		return
 	}
+	isEvent := was.selected || t.selects(values)
+	isReported := slices.ContainsFunc(d.stale, func(s Stale) bool { return s.Outbox == t.name })
+	if !isEvent || isReported {
+		return
+	}
+
 	var changed []string
 	scrubs := t.isScrubbed(values)
 	for n, column := range was.table.mapped {
 		name := was.table.relation.Columns[column].Name
-		if i := t.index(name); i >= 0 && (isPartial || !t.keepsValue(values, i, scrubs)) && digestOf(values[i]) != d.columns[was.at+n] {
+		i := t.index(name)
+		if i < 0 {
+			continue
+		}
+		mayDiffer := isPartial || !t.keepsValue(values, i, scrubs)
+		if mayDiffer && digestOf(values[i]) != d.columns[was.at+n] {
 			changed = append(changed, name)
 		}
 	}

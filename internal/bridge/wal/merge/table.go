@@ -90,7 +90,7 @@ func (t *Table) isScrubbed(values decoder.Tuple) bool {
 
 // keepsValue reports whether an update leaves a column as it was for the event. scrubs is the result of isScrubbed for values.
 func (t *Table) keepsValue(values decoder.Tuple, column int, scrubs bool) bool {
-	return values[column].Kind == decoder.ValueUnchanged || scrubs && slices.Contains(t.payload, column)
+	return values[column].Kind == decoder.ValueUnchanged || (scrubs && slices.Contains(t.payload, column))
 }
 
 func isEqual(a, b decoder.Value) bool { return a.Kind == b.Kind && bytes.Equal(a.Data, b.Data) }

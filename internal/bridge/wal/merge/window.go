@@ -56,7 +56,9 @@ type Window[T any] struct {
 // Insert takes an insert. It copies the values.
 func (w *Window[T]) Insert(t *Table, values decoder.Tuple, tooLarge error, tag T) {
 	r := w.newRow()
-	r.table, r.TooLarge, r.Tag = t, tooLarge, tag
+	r.table = t
+	r.TooLarge = tooLarge
+	r.Tag = tag
 	r.key = t.keyOf(values)
 	r.changes, r.size = 1, Size(values)
 	if r.size > MostBytes { // it leaves at once

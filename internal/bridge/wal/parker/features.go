@@ -39,7 +39,8 @@ func (p *Parker) startFinding(now time.Time) {
 
 // retryFound retries the first row of a queue, and the rows behind it that lack the same feature. first may have left meanwhile, or be nil.
 func (p *Parker) retryFound(first *parkedRow, now time.Time) {
-	if first == nil || !first.State.Unresolved() || first.queue == nil || first.queue.busy > 0 {
+	hasLeft := first == nil || !first.State.Unresolved() || first.queue == nil
+	if hasLeft || first.queue.busy > 0 {
 		return
 	}
 	for _, kept := range first.queue.rows {

@@ -277,8 +277,9 @@ func (r *receiver) Flush() {
 // The queues have limits of their own so that rows which wait for a geometry look-up cannot use up the budget. The
 // transformer would then have no memory for a look-up until all earlier rows are stored.
 func (r *receiver) Full() bool {
-	toldToPause := !r.started.Load() || r.ended.Load() || r.awaitsAttachCheck.Load() || r.awaitsPartsCheck.Load() || r.saturated.Load()
-	if toldToPause {
+	takesRows := r.started.Load() && !r.ended.Load()
+	awaitsCheck := r.awaitsAttachCheck.Load() || r.awaitsPartsCheck.Load()
+	if !takesRows || awaitsCheck || r.saturated.Load() {
 		return true
 	}
 	return r.budget.Full() || r.out.Long() || r.routed.Long()
